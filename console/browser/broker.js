@@ -20,7 +20,7 @@ export class Broker {
     const [kafka, http] = [await freePort(), await freePort()];
     broker.program = program;
     broker.bootstrap = `127.0.0.1:${kafka}`;
-    broker.url = `http://127.0.0.1:${http}`;
+    broker.url = `${settings.includes("admin.tls=true") ? "https" : "http"}://127.0.0.1:${http}`;
     broker.#folder = await mkdtemp(join(tmpdir(), "anabranch-console-"));
     const args = ["serve", "--data", broker.#folder, "--listen", broker.bootstrap, "--http", `127.0.0.1:${http}`];
     args.push(...settings.flatMap((setting) => ["--set", setting]));
@@ -59,7 +59,15 @@ export class Broker {
 
   /** Starts a command that goes on; it is ended with the broker. */
   background(args, stdio = "ignore", stdin = "ignore") {
-    const child = spawn(this.program, args, { env: this.#environment, stdio: [stdin, stdio, "ignore"] });
+    return this.#adopt(spawn(this.program, args, { env: this.#environment, stdio: [stdin, stdio, "ignore"] }));
+  }
+
+  /** Starts another program that goes on, with its output in a pipe; it is ended with the broker. */
+  beside(program, args, environment) {
+    return this.#adopt(spawn(program, args, { env: { ...process.env, ...environment }, stdio: ["ignore", "pipe", "ignore"] }));
+  }
+
+  #adopt(child) {
     this.#children.add(child);
     child.on("exit", () => this.#children.delete(child));
     return child;

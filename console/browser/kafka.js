@@ -8,6 +8,9 @@ import { freePort } from "./broker.js";
 
 const SCRIPT = fileURLToPath(new URL("../../compat/kafka_cluster.py", import.meta.url));
 
+/** The class path of Kafka's own libraries, which `startKafka` has installed. */
+export const KAFKA_JARS = fileURLToPath(new URL("../../.cache/compat/tools/jars/*", import.meta.url));
+
 /** Kafka's controller takes the port after the broker's, which may be in use. */
 const ATTEMPTS = 5;
 
@@ -32,7 +35,7 @@ export async function startKafka({ isSecured = false } = {}) {
         secured: saslPort && `127.0.0.1:${saslPort}`,
         async stop() {
           child.kill("SIGTERM");
-          await once(child, "exit");
+          await ended;
         },
       };
     }

@@ -1,17 +1,19 @@
-// The console of a node that relays logins to a real Kafka with SCRAM and ACLs.
+// The console of a node that relays logins to a real Kafka with SCRAM and ACLs, over HTTPS.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { setDefaultCACertificates } from "node:tls";
 import { promisify } from "node:util";
 import { Broker, until } from "./broker.js";
 import { startKafka } from "./kafka.js";
 import { launch, open } from "./page.js";
 
 const PROGRAM = process.env.ANABRANCH;
+const TOKEN = "0123456789abcdef";
 
 /** Five times the 15 s within which a revoked password stops working. */
 const REVOKED_MS = 75_000;
@@ -49,11 +51,22 @@ before(async () => {
   const ann = await setPassword("ann", "secret-of-ann");
   await allow("service", "All", "--topic", "*", "--group", "*");
   await allow("ann", "Read", "--topic", "orders", "--group", "billing");
-  for (const topic of ["orders", "salaries"]) {
+  await allow("ann", "Read", "--topic", "invoices", "--group", "accounts");
+  for (const topic of ["orders", "salaries", "invoices", "bonuses"]) {
     await administer(["topic", "create", topic]);
     await administer(["produce", topic], "a\nb\nc\n");
   }
+  // Nothing uses these through the node.
+  for (const topic of ["invoices", "bonuses"]) await administer(["group", "reset", "accounts", "--topic", topic, "--to-earliest", "--execute"]);
+  await administer(["group", "reset", "board", "--topic", "invoices", "--to-earliest", "--execute"]);
+  const secure = join(directory, "secure");
+  await promisify(execFile)(PROGRAM, ["init", "--secure", secure, "--host", "127.0.0.1"]);
+  setDefaultCACertificates([await readFile(join(secure, "ca.pem"), "utf8")]);
+  await writeFile(join(directory, "token"), TOKEN);
   const settings = [
+    "admin.tls=true",
+    `ssl.keystore.location=${join(secure, "broker.pem")}`,
+    `admin.token.file=${join(directory, "token")}`,
     "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
     "sasl.enabled.mechanisms=SCRAM-SHA-512",
     `upstream.config=${service}`,
@@ -75,6 +88,48 @@ after(async () => {
   await node?.stop();
   await kafka?.stop();
   await rm(directory, { recursive: true, force: true });
+});
+
+/** Logs in on a page that is closed with the test. Without a name the password is a token. */
+async function logInAs(context, user, password) {
+  const { page, close } = await open(browser, `${node.url}/`);
+  context.after(close);
+  await page.getByLabel("User name").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await page.getByRole("button", { name: "Log in" }).click();
+  await page.getByText("live", { exact: true }).waitFor();
+  return page;
+}
+
+test("the token shows what uses the node, and neither records nor Kafka's other topics and groups", async (context) => {
+  const page = await logInAs(context, "", TOKEN);
+  const [cookie] = await page.context().cookies();
+  assert.deepEqual([new URL(page.url()).protocol, cookie.secure, cookie.httpOnly], ["https:", true, true]);
+  await page.getByRole("link", { name: "payroll", exact: true }).first().waitFor();
+  for (const [hash, words] of [
+    ["topics/salaries/0/0", "Kafka decides who may read this record"],
+    ["topics/invoices", 'topic "invoices" is not in use at this node, and Kafka decides who may see its other topics'],
+    ["groups/accounts", 'group "accounts" is not in use at this node, and Kafka decides who may see its other groups'],
+  ]) {
+    await page.goto(`${node.url}/#/${hash}`);
+    await page.getByText(words).first().waitFor();
+  }
+});
+
+test("a user sees those of Kafka's other topics and groups that Kafka lets the user describe", async (context) => {
+  const page = await logInAs(context, "ann", "secret-of-ann");
+  await page.goto(`${node.url}/#/groups/accounts`);
+  await page.getByText("Group accounts does not use this node, and has a lag of 3 records in Kafka").waitFor();
+  const topic = page.getByRole("table", { name: "Offsets of the group" }).getByRole("link", { name: "invoices" });
+  await topic.waitFor();
+  assert.doesNotMatch(await page.locator("body").innerText(), /bonuses/);
+  await topic.click();
+  await page.getByRole("button", { name: "Open record" }).click();
+  await page.getByText(/^Log offset 2 /).waitFor();
+  await page.goto(`${node.url}/#/topics/bonuses`);
+  await page.getByText('User:ann may not Describe the Topic "bonuses"').waitFor();
+  await page.goto(`${node.url}/#/groups/board`);
+  await page.getByText('User:ann may not Describe the Group "board"').first().waitFor();
 });
 
 test("a user of Kafka logs in, has Kafka's rights, and is logged out by a new password", async () => {

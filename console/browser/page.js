@@ -21,7 +21,8 @@ export function launch() {
 /** A page at that address: {page, faults}. `faults` has errors, refused loads, and requests to anybody else.
  * `prepare(page)` runs before it loads. */
 export async function open(browser, url, theme = "light", size = "wide", prepare = null) {
-  const context = await browser.newContext({ viewport: SIZES[size], colorScheme: theme, reducedMotion: "reduce" });
+  // The browser does not know the authority that a test has made for its broker.
+  const context = await browser.newContext({ viewport: SIZES[size], colorScheme: theme, reducedMotion: "reduce", ignoreHTTPSErrors: true });
   const page = await context.newPage();
   const faults = [];
   page.on("pageerror", (error) => faults.push(`error: ${error.message}`));

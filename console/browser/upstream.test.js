@@ -18,7 +18,7 @@ const OWNER = { upstream: ["kafka1:9092"], name: "default", node_id: 7, shard: 0
 const STANDBY = { ...OWNER, node_id: 8, role: "standby" };
 
 /** The GET routes of an owner. */
-const SERVED = /^(overview|events|counters|decisions|(groups|topics)\/[^/]+|groups\/[^/]+\/(offsets|plan|health|lag)|topics\/[^/]+\/record)$/;
+const SERVED = /^(overview|events|counters|decisions|(groups|topics)\/[^/]+|groups\/[^/]+\/(offsets|plan|health|lag|history)|topics\/[^/]+\/record)$/;
 
 let broker;
 let browser;
@@ -55,12 +55,12 @@ async function absent(page, words) {
 test("an owner lists nodes and shards, and asks for nothing that upstream mode lacks", async () => {
   const { page, faults, close } = await openNode({ cluster: OWNER }, "#/topics/orders");
   await page.getByRole("table", { name: "Partitions of the topic" }).waitFor();
-  await page.getByText(/^Kafka has this topic's records/).waitFor();
-  await page.getByRole("region", { name: "Search" }).getByRole("button", { name: "Copy as CLI" }).waitFor();
+  await page.getByText(/^Kafka has this topic's size/).waitFor();
+  await page.getByRole("region", { name: "Records" }).getByRole("button", { name: "Copy as CLI" }).waitFor();
   await absent(page, /^(Messages|Size|Created|Add partitions…|Delete…|Change…)$/);
   await shots(page, "upstream-topic");
   await page.keyboard.press("o");
-  await page.getByRole("row", { name: /^billing Empty 0 – –/ }).waitFor();
+  await page.getByRole("row", { name: /^billing Empty 0 2 2/ }).waitFor();
   await absent(page, /^(Stored|Size|Disk free|Create topic…)$/);
   await shots(page, "upstream-overview");
   await page.getByRole("link", { name: "billing" }).click();

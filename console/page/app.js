@@ -1,6 +1,6 @@
 // The page: what is known of the broker, which view shows it, and the keys that lead there.
 
-import { get, nameProblem, session } from "./lib/api.js";
+import { get, nameProblem, outage, session } from "./lib/api.js";
 import { bootstrapOf, target } from "./lib/cli.js";
 import { merge } from "./lib/decisions.js";
 import { leavePage } from "./lib/dialog.js";
@@ -32,13 +32,14 @@ const START_WAIT_MS = 1000;
 
 const THEMES = ["auto", "light", "dark"];
 
-const state = { overview: null, group: null, gone: false, decisions: [], rates: [], filter: "", found: null };
+const state = { overview: null, group: null, gone: false, decisions: [], rates: [], filter: "", typed: "", found: null };
 
 /** How far the broker's clock is ahead of the browser's. */
 let ahead = 0;
 let view = null;
 let drawing = false;
 let searching = null;
+let isSearching = false;
 let explained = false;
 let isUpstream = false;
 let hasReadBroker = false;
@@ -65,6 +66,7 @@ const live = new Live({
     if (state.rates.length > RATES_KEPT) state.rates.shift();
     put(version, `${news.version} · node ${news.node_id}${upstream.cluster ? ` · shard ${upstream.cluster.shard}` : ""}`);
     attribute(version, "title", `cluster ${news.cluster_id}`);
+    searchBeyond();
     draw();
   },
   group(news) {
@@ -87,9 +89,21 @@ const live = new Live({
   },
 });
 
+/** What the status says while the node is ready. */
+let connection = { words: "connecting", kind: "waiting" };
+
 function showStatus(words, kind) {
-  put(status, words);
-  attribute(status, "class", `live ${kind === "open" ? "" : kind}`);
+  connection = { words, kind };
+  put(status, upstream.outage ? "not ready" : words);
+  attribute(status, "class", `live ${upstream.outage ? "lost" : kind === "open" ? "" : kind}`);
+}
+
+/** Shows on every page why a node is not ready. That needs no permission, and no login that Kafka would have to confirm. */
+async function readOutage() {
+  upstream.outage = await outage();
+  put(unready, upstream.outage ? `This node is not ready: ${upstream.outage}.` : "");
+  unready.hidden = !upstream.outage;
+  showStatus(connection.words, connection.kind);
 }
 
 /** Learns the broker's mode, and the listener that copied commands name. If that fails, the next stream that opens tries again. */
@@ -101,24 +115,29 @@ async function readBroker() {
     if (broker.durability === "upstream") await enterUpstream();
   } catch (error) {
     if (error.code === "standby") await enterUpstream();
-    else if (error.status === 403) upstream.role = await session.role().catch(() => upstream.role);
+    if (error.status !== 403) return;
+    upstream.role = await session.role().catch(() => upstream.role);
+    if (upstream.role) await enterUpstream(false);
   }
 }
 
-async function enterUpstream() {
+async function enterUpstream(seesCluster = true) {
   if (isUpstream) return;
   isUpstream = true;
-  await followCluster();
+  await followCluster(seesCluster);
 }
 
-/** Reads the nodes now and from now on, and changes the view when this node's role changes. */
-async function followCluster() {
-  const cluster = await get(["cluster"]).catch(explain);
-  setTimeout(followCluster, CLUSTER_EVERY_MS);
-  const role = cluster?.role ?? upstream.role;
+/** Reads the nodes and the readiness now and from now on, and changes the view when this node's role changes. */
+async function followCluster(seesCluster) {
+  // First, since a request with a login may wait long for a Kafka that is down.
+  await readOutage();
+  const cluster = seesCluster ? await get(["cluster"]).catch(explain) : null;
+  setTimeout(() => followCluster(seesCluster), CLUSTER_EVERY_MS);
+  const role = cluster?.role ?? (await session.role().catch(() => null)) ?? upstream.role;
   const hasChanged = role !== upstream.role;
+  const isLost = seesCluster && !cluster;
   Object.assign(upstream, { role, cluster: cluster ?? upstream.cluster });
-  if (role === "standby") showStatus(cluster ? "standby" : "no connection", cluster ? "waiting" : "lost");
+  if (role === "standby") showStatus(isLost ? "no connection" : "standby", isLost ? "lost" : "waiting");
   if (hasChanged && view) go();
   else draw();
 }
@@ -156,7 +175,7 @@ function go() {
   view?.close?.();
   Object.assign(state, { group: null, gone: false, decisions: [] });
   view = route();
-  children(document.getElementById("main"), view.element);
+  children(document.getElementById("main"), [unready, ...view.element]);
   document.title = `${visible(view.title)} · Anabranch`;
   const isStandby = upstream.role === "standby";
   const here = isStandby ? "nodes" : (location.hash.split("/")[1] ?? "");
@@ -175,6 +194,7 @@ const links = [["", "Overview"], ["decisions", "Decisions"], ["broker", "Broker"
   return [hash, h("a", { href: `#/${hash}`, hidden: hash === "nodes" }, words)];
 });
 const status = h("span", { class: "live waiting", role: "status" }, "connecting");
+const unready = h("p", { class: "notice problem", role: "alert", hidden: true });
 const version = h("span", { class: "quiet version" });
 /** Returns an overview whose rows of groups have their suspensions, drain times and gains. */
 function withOutlooks(all) {
@@ -183,19 +203,18 @@ function withOutlooks(all) {
   return { ...all, groups: all.groups.map((row) => ({ ...row, ...outlooks.get(row.group), gain: gains.get(row.group) })) };
 }
 
-/** Asks for rows that the overview leaves out, once the typing has paused. */
-function searchBeyond() {
-  clearTimeout(searching);
-  state.found = null;
-  const all = state.overview;
-  if (!all || state.filter === "" || all.groups_left_out + all.topics_left_out === 0) return;
-  const wanted = search.value.trim();
-  searching = setTimeout(async () => {
-    const found = withOutlooks(await get(["overview"], { contains: wanted }));
-    if (wanted !== search.value.trim()) return;
-    state.found = found;
+/** Asks for the matching rows if the overview leaves some out: after each overview, and once the typing has paused. */
+async function searchBeyond() {
+  const { overview: all, typed } = state;
+  if (!all || typed === "" || all.groups_left_out + all.topics_left_out === 0) state.found = null;
+  else if (!isSearching && view?.searches) {
+    isSearching = true;
+    // The next overview tries again.
+    const found = await get(["overview"], { contains: typed }).catch(() => null);
+    isSearching = false;
+    if (found && typed === state.typed) state.found = withOutlooks(found);
     draw();
-  }, SEARCH_PAUSE_MS);
+  }
 }
 
 const search = h("input", {
@@ -204,10 +223,13 @@ const search = h("input", {
   "aria-label": "Search groups and topics",
   on: {
     input: () => {
-      state.filter = search.value.trim().toLowerCase();
+      state.typed = search.value.trim();
+      state.filter = state.typed.toLowerCase();
+      state.found = null;
       const local = ["", "decisions"].includes(location.hash.split("/")[1] ?? "");
       if (!local) location.hash = "#/";
-      searchBeyond();
+      clearTimeout(searching);
+      searching = setTimeout(searchBeyond, SEARCH_PAUSE_MS);
       draw();
     },
   },

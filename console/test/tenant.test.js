@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isSampleDue, mayHaveTenant, tenantCommand } from "../page/lib/tenant.js";
+import { brakeKey, isSampleDue, mayHaveTenant, tenantCommand } from "../page/lib/tenant.js";
 
 test("only a consumer group with a backlog and no deferral is sampled, once a minute", () => {
   assert.equal(mayHaveTenant({ unread: 500, enabled: false }), true);
   for (const health of [{ unread: 499, enabled: true }, { unread: 500 }, { unread: 500, enabled: true, deferral: {} }]) assert.equal(mayHaveTenant(health), false);
   assert.deepEqual([isSampleDue(null, 0), isSampleDue(0, 59_999), isSampleDue(0, 60_000)], [true, false, true]);
+});
+
+test("a key is given to a brake so that the broker reads the same bytes", () => {
+  const keys = [{ text: "acme" }, { text: "ff00", hex: true }, { text: "0x41" }, { text: "a\n" }, { text: "long", cut: true }, { text: "" }, null];
+  assert.deepEqual(keys.map(brakeKey), ["acme", "0xff00", "0x30783431", "0x610a", null, null, null]);
 });
 
 test("the command is complete and quoted", () => {

@@ -8,6 +8,7 @@ import { count, plural } from "./format.js";
  * @property {number} slowed_records
  * @property {number} suspended_records
  * @property {string[]} keepers
+ * @property {{ state: string, records: number, key: import("./search.js").Text | null }[]} keys
  * @property {string[]} details Sentences that quote keys, so they are shown as plain text.
  * @property {string[]} warnings
  */

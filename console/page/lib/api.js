@@ -46,6 +46,13 @@ export async function checklist() {
   return answer(await reach("/console/checklist", {}));
 }
 
+/** Returns why the broker cannot serve clients, as `/readyz` says it; null if it can, or does not respond. */
+export async function outage() {
+  const response = await reach("/readyz", {}).catch(() => null);
+  // A proxy's own page of an error is not plain text.
+  return response?.status === 503 && response.headers.get("content-type")?.startsWith("text/plain") ? response.text.trim() : null;
+}
+
 /** The login to a broker whose HTTP port needs one. */
 export const session = {
   /** The name of the user; null without a login. */

@@ -147,6 +147,9 @@ export function wholeNumber(typed) {
 export const INT32_MAX = 2 ** 31 - 1;
 export const OFFSET_MAX = 2n ** 63n - 1n;
 
+/** The lowest slice offset. The remainder of a division by it is the log offset. */
+export const SLICE_OFFSET_MIN = 1n << 46n;
+
 /**
  * Reads an offset that was typed; throws if it is none. A double cannot hold every slice offset, so a large slice id is
  * replaced by 1.
@@ -154,7 +157,7 @@ export const OFFSET_MAX = 2n ** 63n - 1n;
  * @returns {{ value: number, note: string }} The number for the API, and how a slice offset is understood.
  */
 export function offset(typed) {
-  const first = 1n << 46n;
+  const first = SLICE_OFFSET_MIN;
   const exact = wholeNumber(typed);
   if (exact == null || exact > OFFSET_MAX) throw new Error(`"${typed}" is not an offset; enter a whole number such as 5131`);
   if (exact < first) return { value: Number(exact), note: "" };

@@ -4,7 +4,7 @@ import { cli } from "./cli.js";
 
 /**
  * @typedef {{ topic: string, order_by: string, accept: string[], sentences: string[] }} Tenant
- * @typedef {{ unread: number, enabled?: boolean, deferral?: object, apart?: object }} Backlog The part of a group's health that decides.
+ * @typedef {{ unread: number, enabled?: boolean, deferral?: object, apart?: object, ordering?: string[] }} Backlog The part of a group's health that decides.
  */
 
 /** The broker names no tenant in a shorter backlog. */
@@ -27,6 +27,36 @@ export const mayHaveTenant = (health) => health.unread >= UNREAD_MIN && health.e
  * @returns {boolean}
  */
 export const isSampleDue = (askedMs, nowMs) => askedMs == null || nowMs - askedMs >= INTERVAL_MS;
+
+/**
+ * Returns a text that changes with a group's ordering keys, and not with its figures.
+ * @param {{ ordering?: string[] } | null} health
+ * @returns {string | undefined}
+ */
+export const orderOf = (health) => health?.ordering?.[0];
+
+/**
+ * Returns the keys that get buttons for a brake, in a stable order: those with a tenth of the records that are set apart and flow.
+ * @param {import("./apart.js").Apart | undefined} apart
+ * @returns {string[]}
+ */
+export function loudestKeys(apart) {
+  const large = apart?.keys.filter(({ state, records }) => state !== "suspended" && records > apart.slowed_records / 10) ?? [];
+  return large.flatMap(({ key }) => brakeKey(key) ?? []).sort();
+}
+
+/**
+ * Returns a key as a brake takes it; null if the page does not have all of it.
+ * @param {{ text: string, hex?: boolean, cut?: boolean } | null} key
+ * @returns {string | null}
+ */
+export function brakeKey(key) {
+  if (!key || key.cut || key.text === "") return null;
+  if (key.hex) return `0x${key.text}`;
+  // The broker would read such a text as bytes, and a field drops line breaks.
+  if (!/^0x|\p{Cc}/iu.test(key.text)) return key.text;
+  return `0x${[...new TextEncoder().encode(key.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+}
 
 /**
  * @param {string} group

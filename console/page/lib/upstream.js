@@ -11,9 +11,10 @@
 
 /**
  * `role` is null on the embedded log; views are built again when it changes. `cluster` is null until it has been read.
- * @type {{ role: Cluster["role"] | null, cluster: Cluster | null }}
+ * `outage` is why the node is not ready.
+ * @type {{ role: Cluster["role"] | null, cluster: Cluster | null, outage: string | null }}
  */
-export const upstream = { role: null, cluster: null };
+export const upstream = { role: null, cluster: null, outage: null };
 
 /**
  * Returns the URL of the same page in the console at another `HOST:PORT`.
@@ -34,6 +35,18 @@ export function ownerOf({ shard, shards, node_id }) {
   if (owner == null) return { words: "The shard has no owner at the moment, so its consumers wait.", address: null };
   if (owner === node_id) return { words: "It is taking the shard over, for which it must reach Kafka.", address: null };
   return { words: http ? "The owner's console has the groups:" : `The owner, node ${owner}, has no HTTP port.`, address: http };
+}
+
+/**
+ * Says whether a node gets work. A node that has no shard and is not ready has only old news of the others.
+ * @param {Node} node
+ * @param {typeof upstream} viewer The node that shows the page.
+ */
+export function workText({ id, reason }, { role, cluster, outage }) {
+  if (reason) return `no: ${reason}`;
+  if (!outage) return "yes";
+  if (id === cluster?.node_id) return `no: ${outage}`;
+  return role === "standby" ? "not known" : "yes";
 }
 
 /**

@@ -9,13 +9,15 @@ import * as text from "../lib/format.js";
 import { say } from "../lib/names.js";
 import { button, field, select, toast } from "../lib/parts.js";
 import { fixedTable } from "../lib/table.js";
+import { stillSuspended } from "./brakes.js";
 
-/** Tells the planner to leave a group alone, or to go on. */
-export async function setPaused(app, group, paused) {
+/** Tells the planner to leave a group alone, or to go on. `brakes` are the group's, if it has any. */
+export async function setPaused(app, group, paused, brakes) {
   try {
     const { suspended } = await post(["groups", group, paused ? "pause" : "resume"], {}, askToken);
     const done = paused ? `Paused the planner for ${group}.` : `Resumed the planner for ${group}.`;
-    if (suspended) toast(`${done} The group is still suspended: Continue lets it work again.`);
+    const rest = stillSuspended({ ...brakes, suspended });
+    if (rest) toast(`${done} ${rest} Continue ends that.`);
     else toast(paused ? `${done} Its members keep consuming: Suspend stops them.` : done);
     app.refresh();
   } catch (error) {

@@ -3,7 +3,7 @@
 import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog, isChanged } from "../lib/dialog.js";
-import { attribute, h } from "../lib/dom.js";
+import { attribute, h, text as put } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { say } from "../lib/names.js";
 import { button, field, panel, select, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
@@ -27,7 +27,7 @@ const SUSPENDS_PART = "Its members finish the records in work, and then get all 
 const CONTINUES = "Its members get the records again, and resume at the committed offsets. To spare what they share, set a limit first.";
 const LIMITS = "The rate is for all members together. Those that have prefetched far more revoke their partitions once. Clearing a field removes its limit.";
 
-/** The most partitions that a sentence names. */
+/** The most parts that a sentence names. */
 const NAMED_MAX = 8;
 
 /** @param {PartName} part */
@@ -35,6 +35,12 @@ const isNamed = (part) => part.key != null || part.topic != null;
 
 /** @type {(part: PartName) => PartName} */
 const nameOf = ({ key, topic, partition }) => ({ key, topic, partition });
+
+/** @type {(part: PartName, other: PartName) => boolean} */
+const isSamePart = (part, other) => part.key === other.key && part.topic === other.topic && part.partition === other.partition;
+
+/** @param {string[]} names */
+const named = (names) => names.slice(0, NAMED_MAX).join(", ") + (names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : "");
 
 /** @param {PartName} part */
 function partText({ key, topic, partition }) {
@@ -51,7 +57,7 @@ const subject = (group, part) => (isNamed(part) ? `${partText(part)} of ${group}
  * @param {string} group
  * @param {"suspend" | "continue" | "limit"} verb
  * @param {object} body
- * @param {(response: { obstacle: string | null }) => string} done
+ * @param {(response: Brakes & { obstacle: string | null }) => string} done
  */
 async function send(group, verb, body, done) {
   const response = await post(["groups", group, verb], body, askToken);
@@ -62,8 +68,9 @@ async function send(group, verb, body, done) {
 /**
  * The fields that choose what a brake is for. Those that are hidden are disabled, and are not sent.
  * @param {() => void} onChange
+ * @param {string} [chosenKey] The key that is chosen at first.
  */
-function partFields(onChange) {
+function partFields(onChange, chosenKey) {
   const kind = select([["group", "The whole group"], ["key", "One key"], ["topic", "One topic or partition"]]);
   const key = h("input", { class: "wide", autocomplete: "off", required: true, placeholder: "text or 0x…" });
   const force = h("input", { type: "checkbox" });
@@ -77,6 +84,10 @@ function partFields(onChange) {
     ofTopic.hidden = ofTopic.disabled = kind.value !== "topic";
   }
 
+  if (chosenKey != null) {
+    kind.value = "key";
+    key.value = chosenKey;
+  }
   show();
   kind.addEventListener("input", show);
   for (const input of [kind, key, topic, partition]) input.addEventListener("input", onChange);
@@ -94,10 +105,13 @@ function partFields(onChange) {
   };
 }
 
-/** @param {string} group */
-export function suspendDialog(group) {
-  const effect = h("p", {}, SUSPENDS);
-  const fields = partFields(() => { effect.textContent = fields.isGroup() ? SUSPENDS : SUSPENDS_PART; });
+/**
+ * @param {string} group
+ * @param {string} [key] The key to offer; without one, the whole group.
+ */
+export function suspendDialog(group, key) {
+  const effect = h("p", {}, key == null ? SUSPENDS : SUSPENDS_PART);
+  const fields = partFields(() => { effect.textContent = fields.isGroup() ? SUSPENDS : SUSPENDS_PART; }, key);
   formDialog({
     title: `Suspend ${group}`,
     content: [...fields.elements, effect],
@@ -121,20 +135,46 @@ export function suspensions(brakes) {
 }
 
 /**
- * @param {string} group
- * @param {PartName[]} choices
+ * Returns a sentence on the suspensions that remain after one has ended; empty if none does.
+ * @param {Brakes | undefined} brakes
+ * @param {PartName} [ended]
  */
-export function continueDialog(group, choices) {
+export function stillSuspended(brakes, ended) {
+  if (brakes?.suspended && (!ended || isNamed(ended))) return "The whole group is still suspended, so its members get no records.";
+  const others = (brakes?.parts ?? []).filter((part) => part.suspended && !(ended && isNamed(ended) && isSamePart(part, ended)));
+  return others.length === 0 ? "" : `Still suspended: ${named(others.map(partText))}.`;
+}
+
+/**
+ * @param {string} group
+ * @param {Brakes | undefined} brakes
+ * @param {PartName[]} [choices]
+ */
+export function continueDialog(group, brakes, choices = suspensions(brakes)) {
   const choice = select(choices.map((part, at) => [at, isNamed(part) ? partText(part) : "The whole group"]));
   const target = () => choices[Number(choice.value)];
+  const effect = h("p");
+
+  function describe() {
+    const part = target();
+    const isTopicSuspended = part.partition != null && suspensions(brakes).some((other) => isSamePart(other, { topic: part.topic }));
+    const isCovered = isNamed(part) && (brakes?.suspended || isTopicSuspended);
+    put(effect, `${isCovered ? "This ends only its own suspension." : CONTINUES} ${stillSuspended(brakes, part)}`);
+  }
+
+  choice.addEventListener("input", describe);
+  describe();
   formDialog({
     title: `Continue ${group}`,
-    content: [field("Applies to", choice), h("p", {}, CONTINUES, choices.length > 1 ? " The other suspensions stay." : null)],
+    content: [field("Applies to", choice), effect],
     verb: "Continue",
     command: () => cli.suspension(group, "continue", target()),
     async submit() {
       const part = target();
-      await send(group, "continue", part, () => `Continued ${subject(group, part)}.`);
+      await send(group, "continue", part, (now) => {
+        const rest = stillSuspended(now);
+        return rest ? `Ended the suspension of ${subject(group, part)}. ${rest}` : `Continued ${subject(group, part)}.`;
+      });
     },
   });
 }
@@ -148,21 +188,24 @@ const limitInput = (value, max) => wholeNumberInput({ min: 1, max, placeholder: 
 /**
  * @param {string} group
  * @param {Brakes | undefined} brakes
+ * @param {string} [key] The key to offer; without one, the whole group.
  */
-export function limitDialog(group, brakes) {
+export function limitDialog(group, brakes, key) {
   const rate = limitInput(brakes?.records_per_second, 2 ** 31 - 1);
   const slices = limitInput(brakes?.slices_max, 4096);
   const ofGroup = h("fieldset", {}, field("Members for a partition", slices));
-  const fields = partFields(() => {
-    const { key, topic, partition } = fields.target();
-    const isTarget = (/** @type {PartName} */ part) => part.key === key && part.topic === topic && part.partition === partition;
-    const present = fields.isGroup() ? brakes : brakes?.parts.find(isTarget);
+  const fields = partFields(showLimits, key);
+
+  function showLimits() {
+    const present = fields.isGroup() ? brakes : brakes?.parts.find((part) => isSamePart(part, fields.target()));
     // What the user has typed stays.
     const typed = isChanged(rate) ? rate.value : null;
     rate.defaultValue = String(present?.records_per_second ?? "");
     rate.value = typed || rate.defaultValue;
     ofGroup.hidden = ofGroup.disabled = !fields.isGroup();
-  });
+  }
+
+  showLimits();
   /** @param {HTMLInputElement} input */
   const changed = (input) => (isChanged(input) ? wholeNumberOf(input) : undefined);
   const limits = () => ({ ...fields.target(), records_per_second: changed(rate), slices_max: fields.isGroup() ? changed(slices) : undefined });
@@ -198,9 +241,10 @@ function removeLimitDialog(group, part) {
 /**
  * Returns a row for each brake of a part.
  * @param {string} group
+ * @param {Brakes | undefined} brakes
  * @param {BrakedPart} part
  */
-function partRows(group, part) {
+function partRows(group, brakes, part) {
   const name = partText(part);
   /**
    * @param {string} state
@@ -217,7 +261,7 @@ function partRows(group, part) {
   const rows = [];
   if (part.suspended) {
     const state = part.stopped ? "suspended" : `being suspended${part.waits_for ? `: ${part.waits_for}. Restart members that no longer poll.` : ""}`;
-    rows.push(row(state, "Continue", () => continueDialog(group, [nameOf(part)])));
+    rows.push(row(state, "Continue", () => continueDialog(group, brakes, [nameOf(part)])));
   }
   if (part.records_per_second != null) {
     rows.push(row(`at most ${plural(part.records_per_second, "record")} a second`, "Remove limit", () => removeLimitDialog(group, nameOf(part))));
@@ -232,8 +276,7 @@ function partRows(group, part) {
 function waitingNotes(waiting) {
   return [...new Set(waiting.map((partition) => partition.reason))].map((reason) => {
     const names = waiting.filter((partition) => partition.reason === reason).map(({ topic, partition }) => `${topic}-${partition}`);
-    const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : "";
-    return h("p", { class: "explanation problem" }, `All keys of ${names.slice(0, NAMED_MAX).join(", ")}${more} wait, since a suspended key needs a split, and ${reason}.`);
+    return h("p", { class: "explanation problem" }, `All keys of ${named(names)} wait, since a suspended key needs a split, and ${reason}.`);
   });
 }
 
@@ -251,11 +294,11 @@ export function brakesPanel(group) {
     show(brakes) {
       const parts = brakes?.parts ?? [];
       const waiting = brakes?.waiting_partitions ?? [];
-      const state = JSON.stringify([parts, waiting]);
+      const state = JSON.stringify([parts, waiting, brakes?.suspended]);
       if (state === shown) return;
       shown = state;
       element.hidden = parts.length === 0;
-      const rows = parts.flatMap((part) => partRows(group, part));
+      const rows = parts.flatMap((part) => partRows(group, brakes, part));
       body.replaceChildren(fixedTable("Keys, topics and partitions with a brake", { Part: "name", Brake: "name", Action: null }, rows), ...waitingNotes(waiting));
     },
   };

@@ -7,11 +7,14 @@ import { h } from "../lib/dom.js";
 import { button, field, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /**
+ * @import { Tenant } from "../lib/tenant.js"
  * @typedef {{ topic: string, order_by: string, text: string }} SampledKey
  * @typedef {{ kind: string, text: string, accepted: boolean }} Sign
  * @typedef {object} Signs The response of the route `signs`.
  * @property {string} order
  * @property {string} order_by
+ * @property {number} keepers
+ * @property {Tenant} [tenant]
  * @property {string} first_item
  * @property {string | null} rejection
  * @property {string[]} signs
@@ -44,11 +47,13 @@ function withEntry(setting, { topic, order_by }) {
  * Returns the paragraphs that show a sample.
  * @param {Signs} found
  * @param {(key: SampledKey) => void} choose
+ * @param {(tenant: Tenant) => void} chooseTenant
  */
-function paragraphs(found, choose) {
+function paragraphs(found, choose, chooseTenant) {
   if (found.rejection) return [h("p", { class: "problem" }, `This ordering key cannot be used: ${found.rejection}.`)];
   /** @param {SampledKey} key */
   const figures = (key) => [h("code", {}, `${key.topic}=${key.order_by}`), `: ${key.text}. `];
+  const { tenant } = found;
   const remarks = found.signs.slice(found.lasting_signs.length);
   const isClean = found.lasting_signs.length === 0 && found.records_unchecked.length === 0 && !found.connector_problem;
   const proposing = "These fields repeat and stay within one partition. Only the application's code shows whether one is the order that it needs:";
@@ -59,6 +64,7 @@ function paragraphs(found, choose) {
     ...remarks.map((remark) => labelled("note", "", remark)),
     ...found.records_unchecked.map((why) => labelled("not checked", "warn", why)),
     ...found.ordering_keys.map((key) => h("p", { class: "quiet" }, figures(key))),
+    ...(tenant ? [h("p", {}, tenant.sentences.slice(0, 2).join(" "), " ", button(`Use ${tenant.order_by} and a keeper`, () => chooseTenant(tenant), "small"))] : []),
     ...(found.proposals.length > 0 ? [h("p", { class: "quiet" }, proposing)] : []),
     ...found.proposals.map((key) => h("p", {}, figures(key), button(`Use ${key.order_by}`, () => choose(key), "small"))),
   ];
@@ -93,8 +99,10 @@ function signList() {
 /**
  * The field for the ordering key, and what the broker finds under it.
  * @param {string} group
+ * @param {HTMLInputElement} keepers The field for the keepers, which gets the group's setting.
+ * @param {Tenant} [offered] The tenant to choose once the group's own settings are known.
  */
-function trial(group) {
+function trial(group, keepers, offered) {
   const input = h("input", { placeholder: "the record's key", autocomplete: "off", spellcheck: "false" });
   const result = h("div", { class: "evidence", role: "status", "aria-label": "Signs in the records" });
   const signs = signList();
@@ -125,7 +133,9 @@ function trial(group) {
       const found = await get(["groups", group, "signs"], { order_by: isChanged(input) ? input.value || " " : null });
       if (!isLatest()) return;
       if (!isChanged(input)) input.value = input.defaultValue = found.order_by;
-      result.replaceChildren(...paragraphs(found, choose));
+      if (!isChanged(keepers)) keepers.value = keepers.defaultValue = String(found.keepers);
+      if (offered) return chooseTenant(offered);
+      result.replaceChildren(...paragraphs(found, choose, chooseTenant));
       signs.show(state.signs = found.rejection ? [] : found.lasting_signs);
       state.isShown = !found.rejection && !found.connector_problem;
       state.order = found.order;
@@ -144,6 +154,15 @@ function trial(group) {
     input.dispatchEvent(new Event("input", { bubbles: true }));
   }
 
+  /** @param {Tenant} tenant */
+  function chooseTenant(tenant) {
+    offered = undefined;
+    input.value = tenant.order_by;
+    if (!(Number(keepers.value) > 0)) keepers.value = "1";
+    keepers.dispatchEvent(new Event("input"));
+    input.dispatchEvent(new Event("input", { bubbles: true }));
+  }
+
   input.addEventListener("input", () => sampleAfter(TYPING_MS));
   sampleAfter(0);
   return { input, result, signs, state };
@@ -153,27 +172,30 @@ function trial(group) {
  * Shows the broker's checklist and the signs against a split, and enables the group once the user has vouched for its
  * application and accepted each sign. The request has only what the user has changed.
  * @param {string} group
+ * @param {Tenant} [tenant] A loud tenant, whose field is filled in with a keeper.
  */
-export async function checklistDialog(group) {
+export async function checklistDialog(group, tenant) {
   const loaded = await prepared(Promise.all([checklist(), get(["groups", group, "health"])]));
   if (!loaded) return;
   const [requirements, health] = loaded;
   const items = requirements.map((/** @type {string} */ requirement) => h("li", {}, requirement));
   for (const { item, text } of health.checked_items ?? []) items[item - 1]?.append(h("span", { class: "quiet" }, ` [checked: ${text}]`));
   const vouched = h("input", { type: "checkbox" });
-  const slices = wholeNumberInput({ min: 1, max: 4096, placeholder: "unchanged", class: "small" });
+  const slices = wholeNumberInput({ min: 1, max: 4096, placeholder: "unchanged", class: "small", value: health.brakes?.slices_max });
   const keepers = wholeNumberInput({ min: 0, max: 4096, placeholder: "unchanged", class: "small" });
-  const { input, result, signs, state } = trial(group);
+  const { input, result, signs, state } = trial(group, keepers, tenant);
   const warning = h("p", { class: "problem", hidden: true }, CANCELS_DEFERRAL);
   const ordering = h("div", { class: "evidence" }, field("Ordering key (--order-by)", input), warning, result);
   ordering.addEventListener("input", () => {
     warning.hidden = !(health.deferral && isChanged(input));
     items[0].textContent = state.first || requirements[0];
   });
+  /** @param {HTMLInputElement} number */
+  const changed = (number) => (isChanged(number) ? wholeNumberOf(number) ?? undefined : undefined);
   const choice = () => ({
     order_by: isChanged(input) ? input.value.trim() : undefined,
-    slices_max: wholeNumberOf(slices) ?? undefined,
-    keepers: wholeNumberOf(keepers) ?? undefined,
+    slices_max: changed(slices),
+    keepers: changed(keepers),
     accept: signs.accepted().length > 0 ? signs.accepted() : undefined,
   });
   formDialog({

@@ -2,13 +2,14 @@
 
 import { get } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { h } from "../lib/dom.js";
+import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { field, panel, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 import { fixedTable } from "../lib/table.js";
 
 /**
  * @typedef {{ at_ms: number | null, topic?: string, partition?: number | null, offset?: string, key?: string }} Question
+ * @typedef {{ topic: string, order_by: string }} OrderingKey
  * @typedef {{ time_ms: number, kind: string, text: string }} Entry
  * @typedef {{ member: string, is_match: boolean, is_current: boolean, since_ms: number, until_ms: number,
  *   slot: number | null, from_offset: number | null, committed_offset: number | null }} Term
@@ -17,7 +18,7 @@ import { fixedTable } from "../lib/table.js";
 /** The most events that are listed. */
 const EVENTS = 200;
 
-const HINT = "Name an offset or a key to find the member that had it; in a group with an ordering key, the key is its value. Without them, the group's events are listed.";
+const HINT = "Name an offset or a key to find the member that had it. Without them, the group's events are listed.";
 
 /** @param {string} group */
 export function eventsPanel(group) {
@@ -29,13 +30,17 @@ export function eventsPanel(group) {
   };
   const time = h("input", { type: "datetime-local", step: 1 });
   const result = h("div", { "aria-live": "polite" }, h("p", { class: "quiet" }, HINT));
+  const keyLabel = h("span");
+  /** @type {OrderingKey[] | null} Null while they are not known. */
+  let orderingKeys = null;
+  const showKeyLabel = () => put(keyLabel, keyFieldName(orderingKeys, inputs.topic.value.trim()));
   const form = h(
     "form",
-    { class: "fields", on: { submit } },
+    { class: "fields", on: { submit, input: showKeyLabel } },
     field("In topic", inputs.topic),
     field("In partition", inputs.partition),
     field("Record offset", inputs.offset),
-    field("Record key", inputs.key),
+    field(keyLabel, inputs.key),
     field("At local time", time),
     h("button", { class: "action main", type: "submit" }, "Look up"),
   );
@@ -43,6 +48,14 @@ export function eventsPanel(group) {
   box.body.classList.add("events");
   box.body.append(form, result);
   let latest = null;
+
+  /** Learns the group's ordering keys, and returns whether it has a history. */
+  async function readHistory() {
+    const history = await get(["groups", group, "history"], { limit: 0 }).catch(() => null);
+    orderingKeys = history && (history.ordering_keys ?? []);
+    showKeyLabel();
+    return history != null;
+  }
 
   /** @returns {Question} */
   function question() {
@@ -62,20 +75,38 @@ export function eventsPanel(group) {
     if (asked === latest) result.replaceChildren(...shown);
   }
 
-  /** @type {Promise<boolean> | null} Resolves to whether a group that is gone has left a history. */
+  /** @type {Promise<boolean> | null} Resolves to whether the group has a history, which one that is gone may have left. */
   let remains = null;
   let turn = 0;
 
-  /** @param {{ isGone?: boolean, isShareGroup?: boolean }} state */
-  async function show({ isGone, isShareGroup }) {
+  /** @type {string | undefined} */
+  let knownOrder;
+
+  /** @param {{ isGone?: boolean, isShareGroup?: boolean, order?: string }} state `order` changes with the group's ordering keys. */
+  async function show({ isGone, isShareGroup, order }) {
     const own = ++turn;
-    if (isGone) remains ??= get(["groups", group, "history"], { limit: 0 }).then(() => true, () => false);
+    if (order !== knownOrder) remains = null;
+    knownOrder = order;
+    if (!isShareGroup) remains ??= readHistory();
     const isShown = isGone ? await remains : !isShareGroup;
     if (own === turn) box.element.hidden = !isShown;
   }
 
+  showKeyLabel();
   box.element.hidden = true;
   return { element: box.element, show };
+}
+
+/**
+ * Returns what the field for a key takes. A topic with an ordering key is split by that, whatever the records' keys are.
+ * @param {OrderingKey[] | null} orderingKeys
+ * @param {string} topic Empty if the user has named none.
+ */
+function keyFieldName(orderingKeys, topic) {
+  if (!orderingKeys) return "Key, or value of the ordering key";
+  const found = orderingKeys.filter((key) => topic === "" || key.topic === topic);
+  if (found.length === 0) return "Record key";
+  return `Value of ${[...new Set(found.map((key) => key.order_by))].join(" or ")}`;
 }
 
 /**

@@ -10,6 +10,7 @@ import { Owners } from "../lib/owners.js";
 import { badge, button, copyButton, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
 import { canResume, orderBadge, statusBadge, statusText, suspension } from "../lib/status.js";
+import { orderOf } from "../lib/tenant.js";
 import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { brakesPanel, continueDialog, limitDialog, suspendDialog, suspensions } from "./brakes.js";
@@ -17,7 +18,7 @@ import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
 import { cancelDeferralDialog, deferDialog } from "./deferral.js";
 import { eventsPanel } from "./events.js";
-import { healthBanner } from "./health.js";
+import { healthBanner, putWithCode } from "./health.js";
 import { historyPanel } from "./history.js";
 import { lagPanel } from "./lag.js";
 import { memberTable } from "./members.js";
@@ -76,9 +77,10 @@ export function groupView(app, name) {
   function draw() {
     if (!state) return;
     // What was seen last of a group that is gone: whoever watched it wants to look at how it was.
-    const isOver = isNobody() && last != null;
+    const isOver = isNobody() && last != null && !upstream.role;
     const group = isOver ? last : state.group;
-    const row = state.overview?.groups.find((one) => one.group === name);
+    const listed = state.overview?.groups.find((one) => one.group === name);
+    const row = listed ?? kafkaRow();
     const wanted = refusals.checked ? state.decisions : state.decisions.filter((one) => one.outcome !== "refused");
     list.update(wanted);
     decided.note(text.count(wanted.length));
@@ -93,8 +95,10 @@ export function groupView(app, name) {
     const apart = apartTiles(health?.apart);
     for (const name of APART_TILES) sums.hide([name], !apart.some(([shown]) => shown === name));
     for (const tile of apart) sums.set(...tile);
-    buttons.element.hidden = isNobody();
-    if (group || row || isNobody()) events.show({ isGone: !group && !row, isShareGroup: row?.kind === "Share" });
+    buttons.element.hidden = isNobody() || isOnKafka();
+    if (isOnKafka()) lag.element.hidden = true;
+    decided.element.hidden = isOnKafka();
+    if (group || row || isNobody()) events.show({ isGone: !group && !listed, isShareGroup: row?.kind === "Share", order: orderOf(health) });
     buttons.showCustody(health?.custody);
     buttons.showBrakes(health);
     braked.show(health?.brakes);
@@ -129,8 +133,23 @@ export function groupView(app, name) {
 
   /** Whether there is no group of this name: not only none that the broker assigns. */
   function isNobody() {
-    const { overview, gone } = state;
-    return gone && overview?.groups_left_out === 0 && !overview.groups.some((one) => one.group === name);
+    if (!isUnlisted()) return false;
+    return upstream.role ? !offsets.lookUp().found : state.overview.groups_left_out === 0;
+  }
+
+  function isUnlisted() {
+    return state.gone && state.overview != null && !state.overview.groups.some((one) => one.group === name);
+  }
+
+  /** Whether a node shows a group that does not use it. */
+  function isOnKafka() {
+    return health?.condition === "on-kafka";
+  }
+
+  /** Returns a row for a group that a node does not list, from what Kafka says of it. */
+  function kafkaRow() {
+    const found = upstream.role && isUnlisted() ? offsets.lookUp().found : null;
+    return found ? { state: found.state, members: found.members, partitions: found.places.length } : undefined;
   }
 
   function shareGroup(row) {
@@ -147,13 +166,18 @@ export function groupView(app, name) {
 
   /** A group that the broker does not assign: what is known of it all the same. */
   function rowOnly(row) {
-    if (isNobody()) put(about, upstream.role ? `The group "${name}" does not use this address. For a group on Kafka, “anabranch advise” estimates what splitting would gain.` : `There is no group "${name}": it has no members and no committed offsets.`);
+    if (isNobody()) {
+      badges.dataset.words = "";
+      badges.replaceChildren();
+      if (upstream.role) putWithCode(about, offsets.lookUp().problem ?? "Asking Kafka…");
+      else put(about, `There is no group "${name}": it has no members and no committed offsets.`);
+    }
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);
-    badges.replaceChildren(row.suspended ? badge(suspension(row), "warn") : badge(row.state), badge(...orderBadge(row.order)));
-    put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
-    // The overview does not count the offsets that Kafka has.
+    badges.replaceChildren(row.suspended ? badge(suspension(row), "warn") : badge(row.state), row.order ? badge(...orderBadge(row.order)) : "");
+    put(about, row.members > 0 && !isOnKafka() ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
+    // The overview may lack offsets that Kafka has.
     showLag(offsets.update([], upstream.role ? Infinity : row.partitions));
     sums.set("Drain", text.drain(row));
     sums.set("Out", text.rate(row.out_rate));
@@ -161,7 +185,7 @@ export function groupView(app, name) {
     sums.set("Partitions", text.count(row.partitions));
     sums.set("In transit", "–");
     buttons.show(null, row.members);
-    if (upstream.role && row.members === 0) put(about, IN_KAFKA);
+    if (upstream.role && row.members === 0 && !isOnKafka()) put(about, IN_KAFKA);
   }
 
   return {
@@ -233,7 +257,7 @@ function actions(app, name, owners) {
   let deferral;
   const limit = button("Limit…", () => limitDialog(name, brakes));
   const suspend = button("Suspend…", () => suspendDialog(name));
-  const proceed = button("Continue…", () => continueDialog(name, suspensions(brakes)));
+  const proceed = button("Continue…", () => continueDialog(name, brakes));
   proceed.hidden = true;
   const defer = button("Defer…", () => deferDialog(name, deferral));
   const cancel = button("Cancel deferral…", () => cancelDeferralDialog(name));
@@ -243,7 +267,7 @@ function actions(app, name, owners) {
   release.hidden = true;
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
-  const pause = button("Pause splits", () => setPaused(app, name, !canResume(group.elastic)));
+  const pause = button("Pause splits", () => setPaused(app, name, !canResume(group.elastic), brakes));
   const reset = button("Reset offsets…", () => resetDialog(app, name));
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));

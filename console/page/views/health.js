@@ -7,7 +7,9 @@ import { attribute, h, text as put, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { recordLink, searchLink } from "../lib/links.js";
 import { button, copyButton, toast } from "../lib/parts.js";
+import { brakeKey, loudestKeys } from "../lib/tenant.js";
 import { upstream } from "../lib/upstream.js";
+import { limitDialog, suspendDialog } from "./brakes.js";
 import { loadRecord } from "./record.js";
 import { tenantNote } from "./tenant.js";
 
@@ -18,7 +20,7 @@ import { tenantNote } from "./tenant.js";
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral, apart?: Apart }} Health
+ * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral, apart?: Apart, brakes?: import("./brakes.js").Brakes }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -56,6 +58,22 @@ export function healthBanner(group) {
   const tenant = tenantNote(group);
   const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, advice, action, keepers, heldBack, rows, tenant.element, ordering, custody);
   let [shownRows, timer] = ["", 0];
+  /** @type {Health["brakes"]} */
+  let brakes;
+
+  /**
+   * Returns the buttons that suspend and limit a key; none if it cannot be named.
+   * @param {string | null} key
+   */
+  function brakeButtons(key) {
+    if (key == null) return [];
+    const suspend = button("Suspend key…", () => suspendDialog(group, key), "small");
+    const limit = button("Limit key…", () => limitDialog(group, brakes, key), "small");
+    attribute(suspend, "aria-label", `Suspend key ${key}`);
+    attribute(limit, "aria-label", `Limit key ${key}`);
+    return [suspend, limit];
+  }
+
   return {
     element,
     /** @param {Health} health */
@@ -76,8 +94,18 @@ export function healthBanner(group) {
       putWithCode(advice, [health.deferral?.advice ?? [], health.apart?.warnings ?? []].flat().join(" "));
       advice.hidden = advice.textContent === "";
       // Rows stay while they name the same records, so that their buttons keep the focus.
-      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart]), health.hot_keys.map(recordLink)]);
-      if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));
+      brakes = health.brakes;
+      const loud = loudestKeys(health.apart);
+      // Only an enabled group can brake a key.
+      const hot = health.hot_keys.map((hotKey) => (health.enabled && !hotKey.is_missing ? brakeKey(hotKey.key) : null));
+      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart]), health.hot_keys.map(recordLink), loud, hot]);
+      if (wanted !== shownRows) {
+        rows.replaceChildren(
+          ...health.stalls.map((stall) => stallRow(group, stall)),
+          ...health.hot_keys.map((hotKey, at) => hotKeyRow(hotKey, brakeButtons(hot[at]))),
+          ...loud.map((key) => h("li", {}, "Set apart:", h("code", {}, key), brakeButtons(key))),
+        );
+      }
       shownRows = wanted;
       health.hot_keys.forEach((hot, at) => put(rows.querySelectorAll(".hot")[at], health.summary.includes(hot.text) ? "" : `A hot key: ${hot.text}.`));
       const time = text.clock(Date.now());
@@ -100,13 +128,17 @@ function stallRow(group, stall) {
   return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), open, skip);
 }
 
-/** @param {HotKey} hot */
-function hotKeyRow(hot) {
+/**
+ * @param {HotKey} hot
+ * @param {HTMLElement[]} buttons
+ */
+function hotKeyRow(hot, buttons) {
   const row = h("li", {}, h("span", { class: "hot" }));
   if (hot.is_missing) row.append("A user who may read the topic can print such a record:", copyButton(() => cli.record(hot)));
   else if (!hot.key) row.append("A user who may read the topic can print a record with this key:", copyButton(() => cli.record(hot)));
   else if (upstream.role || hot.order_by || hot.key.hex || !/^\P{Cc}{1,256}$/u.test(hot.key.text)) row.append(h("a", { href: recordLink(hot) }, "Open a record with this key"));
   else row.append(h("a", { href: searchLink(hot.topic, { key: hot.key.text, exact: "1", partition: String(hot.partition) }) }, "Show the key's records"));
+  row.append(...buttons);
   return row;
 }
 

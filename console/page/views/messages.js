@@ -46,6 +46,7 @@ export function messagesPanel(topic, changed, query) {
   let [request, search, partitions, topicId] = [{}, null, 0, null];
   /** Aborts the work in progress; null if there is none. */
   let running = null;
+  let isClosed = false;
 
   function rowsOf(record) {
     const rows = recordRows(topic, record);
@@ -104,6 +105,8 @@ export function messagesPanel(topic, changed, query) {
   }
 
   function sent() {
+    // A search would write its link into the address of the page that is open by now.
+    if (isClosed) return;
     changed();
     if (!live.checked) start();
   }
@@ -175,12 +178,16 @@ export function messagesPanel(topic, changed, query) {
     element: box.element,
     /** Takes the topic's description. The first one starts a search, and so does that of a topic that was created again. */
     show(now) {
+      isClosed = false;
       partitions = now.partition_count;
       if (topicId === now.id) return;
       topicId = now.id;
       start();
     },
-    close: () => running?.abort(),
+    close() {
+      isClosed = true;
+      running?.abort();
+    },
   };
 }
 
@@ -217,6 +224,9 @@ function searchForm(submit, query) {
   // A link has the time in UTC, so that it means the same in every time zone.
   const linkedMs = Date.parse(query.get("time"));
   if (linkedMs >= 0) time.value = text.stamp(linkedMs).slice(0, 19).replace(" ", "T");
+  const linkedTime = time.value;
+  // The field has no time zone, so it cannot tell the two halves of a repeated hour apart.
+  const timeMs = () => (time.value === linkedTime ? linkedMs : new Date(time.value).getTime());
   showStart();
   return {
     element,
@@ -225,7 +235,7 @@ function searchForm(submit, query) {
       ...Object.fromEntries(linked.map(([name, input]) => [name, input.disabled ? "" : input.value])),
       exact: exact.checked ? "1" : "",
       oldest: from.value === "oldest" ? "1" : "",
-      time: time.disabled ? "" : new Date(time.value).toISOString(),
+      time: time.disabled ? "" : new Date(timeMs()).toISOString(),
     }),
     /** Says which field is not valid, and why. */
     problem() {
@@ -239,11 +249,11 @@ function searchForm(submit, query) {
         exact_key: key.value !== "" && exact.checked,
         value: value.value || undefined,
         header_name: name.trim() || undefined,
-        header_value: contains || undefined,
+        header_value: contains?.trim() || undefined,
         partition: wholeNumberOf(partition) ?? undefined,
         oldest_first: from.value !== "newest",
         offset: offset.disabled ? undefined : text.offset(offset.value).value,
-        time_ms: time.disabled ? undefined : new Date(time.value).getTime(),
+        time_ms: time.disabled ? undefined : timeMs(),
       };
     },
     /** A live tail always shows the newest records. */

@@ -4,7 +4,7 @@ import { children, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
-import { consoleUrl, knotWords, ownerOf, upstream } from "../lib/upstream.js";
+import { consoleUrl, knotWords, ownerOf, upstream, workText } from "../lib/upstream.js";
 
 export function nodesView() {
   const isStandby = upstream.role === "standby";
@@ -38,22 +38,26 @@ export function nodesView() {
   /** @type {import("../lib/table.js").Column<import("../lib/upstream.js").Node>[]} */
   const nodeColumns = [
     { title: "Node", value: (row) => row.id, show: (row) => nodeName(row.id) },
-    { title: "Owner of shards", value: (row) => row.shards.length, show: (row) => row.shards.join(", ") || "none: a standby", className: "wrap" },
+    { title: "Owner of shards", value: (row) => row.shards.length, show: (row) => row.shards.join(", ") || (upstream.outage ? "none" : "none: a standby"), className: "wrap" },
     { title: "Kafka address", value: (row) => row.kafka, show: (row) => row.kafka, className: "mono wrap" },
     { title: "Console", draw: (cell, row) => drawLink(cell, row.http, "#/nodes"), className: "mono wrap" },
-    { title: "Gets work", show: (row) => (row.reason ? `no: ${row.reason}` : "yes"), className: "wrap" },
+    { title: "Gets work", show: (row) => workText(row, upstream), className: "wrap" },
   ];
   const empty = "No node is known. Nodes find each other through Kafka.";
   const nodeRows = table({ caption: "Live nodes", key: (row) => row.id, sort: [2, 1], columns: nodeColumns, empty });
   const nodes = panel("Nodes", { scroll: true, tall: true });
   nodes.body.append(nodeRows.element);
 
-  const role = isStandby ? badge("standby", "warn") : badge("owner", "good");
+  const role = h("span", { class: "badges" });
+  const ready = isStandby ? badge("standby", "warn") : badge("owner", "good");
+  const unready = badge("not ready", "bad");
   return {
-    title: isStandby ? "Standby" : "Nodes",
+    title: "Nodes",
     element: [h("div", { class: "heading" }, h("h1", {}, "Nodes"), role, about), notice, knot, sums.element, shards.element, nodes.element],
     update() {
-      const { cluster } = upstream;
+      const { cluster, outage } = upstream;
+      children(role, [outage ? unready : ready]);
+      notice.hidden = !isStandby || outage != null;
       if (!cluster) return;
       put(about, `Deployment ${cluster.name}, in front of Kafka at ${cluster.upstream.join(", ")}`);
       const { words, address } = ownerOf(cluster);

@@ -12,6 +12,7 @@ import { chip } from "./partitions.js";
 /**
  * @typedef {{ topic: string, partition: number, committed: number, log_end: number, lag: number,
  *   shares?: { member: string }[] }} Row A partition of the group's description; without `shares`, one of its offsets.
+ * @typedef {{ found?: { state: string, members: number, places: Row[] }, problem?: string }} Lookup Empty before the first response.
  */
 
 /** The offsets are requested at most this often. */
@@ -55,6 +56,8 @@ export function offsetsPanel(group, owners, loaded) {
   /** @type {Row[]} */
   let committed = [];
   let [isLoading, loadedAt, remark] = [false, -Infinity, ""];
+  /** @type {Lookup} */
+  let lookup = {};
 
   /**
    * @param {HTMLElement} cell
@@ -74,9 +77,12 @@ export function offsetsPanel(group, owners, loaded) {
     try {
       const found = await get(["groups", group, "offsets"]);
       committed = found.places;
+      lookup = { found };
       remark = found.places_left_out > 0 ? `, and ${text.count(found.places_left_out)} not shown` : "";
     } catch (error) {
-      remark = `; ${/** @type {Error} */ (error).message}`;
+      const { message, status } = /** @type {Error & { status: number }} */ (error);
+      remark = `; ${message}`;
+      if (status === 404 || !lookup.found) lookup = { problem: message };
     }
     [isLoading, loadedAt] = [false, performance.now()];
     loaded();
@@ -84,6 +90,11 @@ export function offsetsPanel(group, owners, loaded) {
 
   return {
     element: box.element,
+    /** Asks for the offsets of a group that the overview does not list, and returns the latest result. */
+    lookUp() {
+      load();
+      return lookup;
+    },
     /**
      * Shows the rows, and returns their sums.
      * @param {Row[]} described The partitions of the group's description. It lacks topics that no member subscribes to.

@@ -25,11 +25,19 @@ export function overview(app) {
   sums.add("Disk free", rejecting);
   if (upstream.role) sums.hide(["Stored", "Disk free", "Transactions"]);
 
+  /** The latest state of the page. */
+  let shown = null;
+  /** @param {"group" | "topic"} kind @param {string} none What an empty list says without a search. */
+  const emptyText = (kind, none) => () => {
+    if (shown.typed === "") return none;
+    if (!shown.found && shown.overview[`${kind}s_left_out`] > 0) return "Searching…";
+    return `No ${kind}${upstream.role ? " in use at this address" : ""} matches “${shown.typed}”.`;
+  };
   const groups = panel("Groups", { command: cli.groups, scroll: true, tall: true });
-  const groupTable = groupsTable();
+  const groupTable = groupsTable(emptyText("group", upstream.role ? "No group has used this address yet." : "No groups yet."));
   groups.body.append(groupTable.element);
   const topics = panel("Topics", { command: cli.topics, actions: upstream.role ? [] : [button("Create topic…", createDialog, "small")], scroll: true, tall: true });
-  const topicTable = topicsTable();
+  const topicTable = topicsTable(emptyText("topic", upstream.role ? "Kafka's topics appear here once they are used. To open another, type its name in the search box." : "No topics yet."));
   topics.body.append(topicTable.element);
   const latest = panel("Latest decisions", { command: () => cli.decisions(null) });
   latest.body.className = "";
@@ -39,14 +47,18 @@ export function overview(app) {
   const columns = h("div", { class: "columns wide" }, h("div", { class: "stack" }, groups.element), h("div", { class: "stack" }, topics.element));
   const missing = h("p", { class: "notice", role: "status", hidden: true });
   const gains = gainNotice();
-  const element = [h("h1", { class: "hidden-label" }, "Overview"), missing, sums.element, gains.element, columns, latest.element];
+  const inKafka = kafkaLinks();
+  const element = [h("h1", { class: "hidden-label" }, "Overview"), missing, sums.element, gains.element, inKafka.element, columns, latest.element];
 
   return {
     title: "Overview",
     element,
+    searches: true,
     update(state) {
       const all = state.overview;
       if (!all) return;
+      shown = state;
+      inKafka.show(state.typed);
       const { totals, missing_nodes: silent = [] } = all;
       missing.hidden = silent.length === 0;
       put(missing, missing.hidden ? "" : `Groups and topics are missing here: no response from node ${silent.join(", ")}.`);
@@ -77,6 +89,24 @@ export function overview(app) {
       show(groupTable, groups, from.groups, (row) => row.group, from.groups_left_out, state.filter);
       show(topicTable, topics, from.topics, (row) => row.topic, from.topics_left_out, state.filter);
       list.update(state.decisions, app.now());
+    },
+  };
+}
+
+/** At a node, leads from a search to the topic or the group of that name in Kafka. */
+function kafkaLinks() {
+  const topic = h("a");
+  const group = h("a");
+  const element = h("p", { class: "quiet", hidden: true }, "Kafka may have more than is in use here. Open ", topic, " or ", group, ".");
+  return {
+    element,
+    show(name) {
+      element.hidden = !upstream.role || name === "";
+      if (element.hidden) return;
+      put(topic, `the topic “${name}”`);
+      put(group, `the group “${name}”`);
+      topic.href = link.topic(name);
+      group.href = link.group(name);
     },
   };
 }
@@ -115,12 +145,12 @@ function show(grid, box, rows, name, leftOut, filter) {
   box.note(notes.join(" "));
 }
 
-function groupsTable() {
+function groupsTable(empty) {
   return table({
     caption: "Groups with their lag",
     key: (row) => row.group,
     sort: [3, -1],
-    empty: upstream.role ? "No group has used this address yet." : "No groups yet.",
+    empty,
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
       { title: "State", value: stateOf, show: (row) => `${stateOf(row)}${row.paused ? ", planner paused" : ""}`, className: "quiet" },
@@ -135,9 +165,9 @@ function groupsTable() {
   });
 }
 
-/** Returns a figure of a group, or null where it is not known: in upstream mode, Kafka has the offsets of a group without members. */
+/** Returns a figure of a group, or null where it is not known: a node does not follow the offsets of every group without members. */
 function known(row, figure) {
-  return upstream.role && row.members === 0 && row.kind !== "Share" ? null : figure;
+  return upstream.role && row.members === 0 && row.partitions === 0 && row.kind !== "Share" ? null : figure;
 }
 
 function stateOf(row) {
@@ -152,12 +182,12 @@ function drainMs(row) {
   return row.drain ? (row.drain.empty_in_ms ?? Number.MAX_VALUE) : null;
 }
 
-function topicsTable() {
+function topicsTable(empty) {
   return table({
     caption: "Topics with their size",
     key: (row) => row.topic,
     sort: [0, 1],
-    empty: upstream.role ? "Kafka's topics appear here once a client of this address uses them." : "No topics yet.",
+    empty,
     columns: [
       { title: "Topic", value: (row) => row.topic, show: (row) => row.topic, href: (row) => link.topic(row.topic), hover: (row) => row.topic, className: "name" },
       { title: "Mode", value: (row) => row.mode, show: (row) => row.mode, className: "quiet" },

@@ -6,12 +6,14 @@ import { attribute, h, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { indentJson } from "../lib/json.js";
 import { recordLink } from "../lib/links.js";
-import { badge, button, copy, link, panel, problemView } from "../lib/parts.js";
+import { badge, button, copy, field, link, panel, problemView, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 
 /** @import { FoundRecord, Text } from "../lib/search.js" */
 
 /** The characters of a key or value that a closed row holds. */
 const PREVIEW = 300;
+
+const NO_SEARCH = "A node does not search records. “Copy as CLI” gives a command that searches for TEXT with your own permissions in Kafka.";
 
 /** @type {Record<string, string>} */
 const TRANSACTIONS = {
@@ -87,10 +89,48 @@ export function recordView(topic, typedPartition, typedOffset) {
     return problemView(topic, `${problem}. The link to a record is #/topics/TOPIC/PARTITION/OFFSET.`);
   }
   const share = button("Copy link", () => copy(location.href, "Copied the link to this record."), "small");
-  const box = panel("Record", { command: () => cli.record({ topic, partition, offset }), actions: [share] });
+  const neighbours = h("span", { class: "actions" });
+  const box = panel("Record", { command: () => cli.record({ topic, partition, offset }), actions: [neighbours, share] });
+  // The neighbours of a slice offset are those of its log offset.
+  const logOffset = Number(BigInt(offset) % text.SLICE_OFFSET_MIN);
+  /** @type {(words: string, to: number) => HTMLElement} */
+  const step = (words, to) => h("a", { href: recordLink({ topic, partition: Number(partition), offset: to }) }, words);
+  if (logOffset > 0) neighbours.append(step("Previous", logOffset - 1));
+  neighbours.append(step("Next", logOffset + 1));
   box.body.append(loadRecord(topic, partition, offset));
   const heading = h("h1", {}, h("a", { href: link.topic(topic) }, topic), `-${partition}, offset ${offset}`);
   return { title: heading.textContent, element: [heading, box.element], update() {} };
+}
+
+/**
+ * Returns the panel that leads to a topic's records at a node, which shows them one at a time.
+ * @param {string} topic
+ */
+export function recordFinder(topic) {
+  const partition = wholeNumberInput({ value: "0", required: true, class: "small" });
+  const offset = wholeNumberInput({ max: text.OFFSET_MAX, placeholder: "newest" });
+
+  /** @param {Event} event */
+  async function open(event) {
+    event.preventDefault();
+    const number = wholeNumberOf(partition) ?? 0;
+    const wanted = offset.value === "" ? await newest(number) : text.offset(offset.value).value;
+    if (wanted != null && form.isConnected) location.hash = recordLink({ topic, partition: number, offset: wanted });
+  }
+
+  /** @param {number} number */
+  async function newest(number) {
+    const [found] = (await get(["topics", topic], { from: number, limit: 1 })).partitions;
+    if (found && found.log_end > found.log_start) return found.log_end - 1;
+    toast(found ? `${topic}-${number} has no records.` : `${topic} has no partition ${number}.`, "bad");
+    return null;
+  }
+
+  const submit = h("button", { class: "action main", type: "submit" }, "Open record");
+  const form = h("form", { class: "fields", on: { submit: open } }, field("Partition", partition), field("Offset", offset), submit);
+  const box = panel("Records", { command: () => cli.consume(topic, { value: "TEXT" }) });
+  box.body.append(form, h("p", { class: "quiet" }, NO_SEARCH));
+  return box;
 }
 
 /**

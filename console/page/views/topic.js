@@ -9,14 +9,13 @@ import { table } from "../lib/table.js";
 import { upstream } from "../lib/upstream.js";
 import { messagesPanel } from "./messages.js";
 import { queuesPanels } from "./queues.js";
+import { recordFinder } from "./record.js";
 import { settingsPanel } from "./settings.js";
 import { deleteDialog, partitionsDialog, settingDialog } from "./topic_changes.js";
 
 const EVERY_MS = 5000;
 
-const IN_KAFKA = "Kafka has this topic's records, size and other settings. Read or change them with the anabranch CLI or a Kafka tool, so that Kafka's rights apply.";
-
-const NO_SEARCH = "A node does not search records. “Copy as CLI” gives a command that searches for TEXT with your own permissions in Kafka.";
+const IN_KAFKA = "Kafka has this topic's size and other settings. Read or change them with the anabranch CLI or a Kafka tool, so that Kafka's rights apply.";
 
 export function topicView(app, name, query) {
   const isInKafka = upstream.role != null;
@@ -44,7 +43,7 @@ export function topicView(app, name, query) {
     caption: "Groups that read the topic",
     key: (row) => row.group,
     sort: [1, -1],
-    empty: () => `No group${isInKafka ? " with members at this shard" : ""}${topic.has_hidden_groups ? " that you may see" : ""} has committed offsets in this topic.`,
+    empty: () => `No group${isInKafka ? " that uses this address" : ""}${topic.has_hidden_groups ? " that you may see" : ""} has committed offsets in this topic.`,
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
       { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag) },
@@ -54,8 +53,7 @@ export function topicView(app, name, query) {
   readers.body.append(readerRows.element);
   const configs = settingsPanel(() => cli.topic(name), isInKafka ? undefined : (setting) => settingDialog(name, topic.configs, setting, load));
   const messages = messagesPanel(name, load, query);
-  const elsewhere = panel("Search", { command: () => cli.consume(name, { value: "TEXT" }) });
-  elsewhere.body.append(h("p", { class: "quiet" }, NO_SEARCH));
+  const elsewhere = recordFinder(name);
   const grow = button("Add partitions…", () => partitionsDialog(name, topic.partition_count, load));
   const actions = h("div", { class: "actions" }, grow, button("Delete…", () => deleteDialog(topic)));
   const queues = queuesPanels(name);
@@ -106,7 +104,7 @@ export function topicView(app, name, query) {
     else queues.hide();
     sums.set("Records", text.short(topic.records));
     sums.set("Size", text.bytes(topic.bytes));
-    sums.set("Groups", text.count(topic.readers.length + topic.readers_left_out), topic.has_hidden_groups ? "that you may see" : "");
+    sums.set("Groups", text.count(topic.readers.length + topic.readers_left_out), topic.has_hidden_groups ? "that you may see" : isInKafka ? "that use this address" : "");
     sums.set("Created", text.ago(topic.created_ms, app.now()), text.stamp(topic.created_ms).slice(0, 19));
   }
 

@@ -2,7 +2,7 @@
 
 import { Refused, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { askToken, formDialog } from "../lib/dialog.js";
+import { askToken, formDialog, isChanged } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { parsePairs, parseSettings } from "../lib/pairs.js";
@@ -55,9 +55,12 @@ export function settingDialog(topic, configs, first, done) {
   const unset = h("input", { type: "checkbox" });
   const doc = note("");
   const body = () => (unset.checked ? { unset: [name.value] } : { set: { [name.value]: value.value.trim() } });
+  /** Whether the user has typed the broker's value again, which makes it the topic's own. */
+  let isRetyped = false;
   const choose = () => {
     const config = configs.find((one) => one.name === name.value);
-    value.value = config?.value ?? "";
+    value.value = value.defaultValue = config?.value ?? "";
+    isRetyped = false;
     unset.checked = value.disabled = false;
     unset.disabled = config?.source !== "topic";
     put(doc, config?.doc ?? "");
@@ -65,11 +68,13 @@ export function settingDialog(topic, configs, first, done) {
   name.value = first;
   name.addEventListener("input", choose);
   unset.addEventListener("input", () => (value.disabled = unset.checked));
+  value.addEventListener("input", () => (isRetyped = unset.disabled));
   choose();
   formDialog({
     title: `Change a setting of ${topic}`,
     content: [field("Setting", name), doc, field("Value", value), h("label", {}, unset, "Remove the topic's value, and use the broker's")],
     verb: "Save",
+    ready: () => unset.checked || isChanged(value) || isRetyped,
     command: () => cli.configure(topic, body()),
     async submit() {
       await change(topic, "configure", body());
