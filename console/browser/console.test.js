@@ -109,7 +109,7 @@ test("an operator pauses, splits after a rehearsal, and sees it", { timeout: 120
     await page.getByRole("button", { name: "Cancel" }).click();
     return false;
   }, "a split that is possible");
-  await page.getByRole("dialog").getByText(/^split orders-0 because/).waitFor();
+  await page.getByRole("dialog").getByText(/^split orders-0 at an operator's request/).waitFor();
   await page.getByRole("dialog").getByText("anabranch group split billing orders:0").waitFor();
   assert.equal((await broker.api("groups/billing")).partitions[0].form, "plain", "a rehearsal changes nothing");
   await shots(page, "split");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Broker } from "./broker.js";
-import { launch, open, shots } from "./page.js";
+import { launch, openFor, shots } from "./page.js";
 
 const OPTIONS = { timeout: 300_000 };
 
@@ -27,13 +27,7 @@ after(async () => {
   await broker?.stop();
 });
 
-/** Opens a page that is closed with the test. */
-async function visit(context, hash, prepare = null) {
-  const { page, close } = await open(browser, `${broker.url}/#/${hash}`, "light", "wide", prepare);
-  context.after(close);
-  page.setDefaultTimeout(120_000);
-  return { page, dialog: page.getByRole("dialog"), button: (name) => page.getByRole("button", { name, exact: true }) };
-}
+const visit = (context, hash, prepare) => openFor(context, browser, `${broker.url}/#/${hash}`, prepare);
 
 const toStart = (group) => broker.run(["group", "reset", group, "--topic", "jobs", "--to-earliest", "--execute"]);
 

@@ -10,7 +10,7 @@ import { setDefaultCACertificates } from "node:tls";
 import { promisify } from "node:util";
 import { Broker, until } from "./broker.js";
 import { startKafka } from "./kafka.js";
-import { launch, open } from "./page.js";
+import { launch, open, openFor } from "./page.js";
 
 const PROGRAM = process.env.ANABRANCH;
 const TOKEN = "0123456789abcdef";
@@ -92,8 +92,7 @@ after(async () => {
 
 /** Logs in on a page that is closed with the test. Without a name the password is a token. */
 async function logInAs(context, user, password) {
-  const { page, close } = await open(browser, `${node.url}/`);
-  context.after(close);
+  const { page } = await openFor(context, browser, `${node.url}/`);
   await page.getByLabel("User name").fill(user);
   await page.getByLabel("Password").fill(password);
   await page.getByRole("button", { name: "Log in" }).click();
@@ -166,4 +165,12 @@ test("a user of Kafka logs in, has Kafka's rights, and is logged out by a new pa
   await logIn("another-secret");
   await page.getByRole("button", { name: "Log out ann" }).waitFor();
   await close();
+});
+
+// This is the last test, since it stops Kafka.
+test("a user who may not describe the cluster learns that Kafka is down", async (context) => {
+  const page = await logInAs(context, "service", "secret-of-service");
+  await kafka.stop();
+  await page.getByRole("alert").getByText("This node is not ready: the node cannot reach Kafka.").waitFor();
+  assert.doesNotMatch(await page.locator("body").innerText(), /standby/);
 });

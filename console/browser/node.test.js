@@ -9,7 +9,7 @@ import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Broker, until } from "./broker.js";
 import { KAFKA_JARS, startKafka } from "./kafka.js";
-import { launch, nameless, open, shots } from "./page.js";
+import { launch, nameless, open, openFor, shots } from "./page.js";
 
 const TOPIC = "orders-of-the-payments-platform-eu-settlement-and-accounting";
 const GROUP = "billing-of-the-payments-platform-eu-settlement-and-reporting";
@@ -46,13 +46,7 @@ after(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** Opens a page that is closed with the test. */
-async function visit(context, hash, prepare = null) {
-  const { page, close } = await open(browser, `${node.url}/#/${hash}`, "light", "wide", prepare);
-  context.after(close);
-  page.setDefaultTimeout(WAIT_MS);
-  return { page, dialog: page.getByRole("dialog"), button: (name) => page.getByRole("button", { name, exact: true }) };
-}
+const visit = (context, hash, prepare) => openFor(context, browser, `${node.url}/#/${hash}`, prepare);
 
 /** Creates a topic in Kafka with the records `record 0` to `record 9`. */
 async function createInKafka(topic) {

@@ -38,6 +38,14 @@ export async function open(browser, url, theme = "light", size = "wide", prepare
   return { page, faults, close: () => context.close() };
 }
 
+/** Opens a page that is closed with the test, and returns it with the locators of its dialog and its buttons. */
+export async function openFor(context, browser, url, prepare = null) {
+  const { page, close } = await open(browser, url, "light", "wide", prepare);
+  context.after(close);
+  page.setDefaultTimeout(120_000);
+  return { page, dialog: page.getByRole("dialog"), button: (name) => page.getByRole("button", { name, exact: true }) };
+}
+
 /** Another tab of the same browser, which shares its connections. */
 export async function openTab(page, url) {
   const tab = await page.context().newPage();

@@ -95,8 +95,8 @@ export function overview(app) {
 
 /** At a node, leads from a search to the topic or the group of that name in Kafka. */
 function kafkaLinks() {
-  const topic = h("a");
-  const group = h("a");
+  const topic = h("a", {}, "the topic");
+  const group = h("a", {}, "the group");
   const element = h("p", { class: "quiet", hidden: true }, "Kafka may have more than is in use here. Open ", topic, " or ", group, ".");
   return {
     element,
