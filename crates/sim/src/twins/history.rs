@@ -197,6 +197,15 @@ impl History {
             .unwrap_or(ORIGIN)
     }
 
+    /// Returns when the group last processed one of the first `count` records.
+    pub(super) fn last_processed(&self, count: usize) -> Micros {
+        let processed = self.processed.iter().take(count).flatten();
+        processed
+            .map(|processing| processing.ended)
+            .max()
+            .unwrap_or(ORIGIN)
+    }
+
     /// Returns, in ascending order, how long each record that had arrived by `until` had waited by then.
     pub(super) fn waits(&self, records: &[Record], until: Micros) -> Vec<Micros> {
         let arrived = records.iter().take_while(|record| record.arrival <= until);

@@ -229,6 +229,7 @@ impl Summary {
         let forbidding = [
             Oracle::Untouched,
             Oracle::NeverSlower,
+            Oracle::NoHarmLasts,
             Oracle::FewMoves,
             Oracle::Outage,
             Oracle::NoLoss,

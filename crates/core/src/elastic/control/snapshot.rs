@@ -151,6 +151,7 @@ impl Control {
         let none = Revocations::default();
         let revocations = self.groups.get(view.id).map_or(&none, |state| &state.revocations);
         revocations.describe(view, ownership, &mut snapshot);
+        snapshot.memory.timeouts = delivery.timeouts(view.id);
         delivery.draining.describe(view.id, &mut snapshot);
         self.describe_grants(view, &mut snapshot);
         self.describe_partitions(view, ownership, &mut snapshot);

@@ -56,6 +56,8 @@ struct Batches {
     skipped_ms: BTreeMap<String, u64>,
     /// The members that were still committing when they were told to revoke, each with the time of its latest commit then.
     interrupted_ms: BTreeMap<String, u64>,
+    /// How often a member has certainly outlasted its poll interval.
+    timeouts: u64,
 }
 
 impl LongBatches {
@@ -124,6 +126,14 @@ impl Delivery {
             .unwrap_or(0)
     }
 
+    /// Counts the times that a member of a split group has certainly outlasted its poll interval.
+    pub(in crate::elastic) fn timeouts(&self, group: &str) -> u64 {
+        self.batches
+            .groups
+            .get(group)
+            .map_or(0, |batches| batches.timeouts)
+    }
+
     /// Returns when a member last committed a record, in monotonic milliseconds.
     pub(in crate::elastic) fn committed_ms(&self, group: &str, member_id: &str) -> Option<u64> {
         self.estimators.get(group, member_id)?.commits().last_ms
@@ -190,6 +200,9 @@ impl Delivery {
         let is_after_batch = is_in_poll && self.estimators.longest_wait_ms(group.id) >= interval_ms;
         let has_timed_out =
             has_missed_rebalance || is_after_batch || silent_ms >= Some(interval_ms / BATCH_PARTS);
+        if has_missed_rebalance || is_after_batch || silent_ms >= Some(interval_ms) {
+            self.batches.of(group.id).timeouts += 1;
+        }
         let are_long = self.batches.are_long(now_ms, group.id);
         if has_timed_out && are_long {
             self.flows.shorten_batches(now_ms, group.id, interval_ms);

@@ -120,7 +120,8 @@ impl fmt::Display for Reason {
             Self::NoCommit => "the group has committed no offset in it yet",
             Self::NoFaster { .. } => {
                 "the group was no faster with its splits than with whole partitions, so something that its members \
-                 share is the limit; the broker splits again later, or when whole partitions prove slower"
+                 share is the limit; the broker splits again when whole partitions prove slower, and after a \
+                 while unless they were clearly faster"
             }
             Self::RateLimited => "it has a rate limit, so more members would not be faster",
             Self::UnreadSlice => {

@@ -82,6 +82,8 @@ pub struct Memory {
     /// The members at which quiet partitions are to merge, if not at their widest slice.
     pub(in crate::elastic) homes: BTreeMap<(TopicId, i32), MemberId>,
     pub(in crate::elastic) roles: Roles,
+    /// How often members with slices have outlasted their poll interval.
+    pub(in crate::elastic) timeouts: u64,
 }
 
 /// What a member is doing.

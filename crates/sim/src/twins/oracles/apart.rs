@@ -17,6 +17,7 @@ pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) ->
         .any(|slowdown| slowdown.member.is_some())
         || (1..application.members)
             .any(|member| application.slowness_at(member, 0.0) != application.slowness_at(0, 0.0));
+    let has_hang = matches!(application.scaling, Scaling::Hang { .. });
     let kinds = [
         (
             Oracle::Help,
@@ -24,11 +25,8 @@ pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) ->
             application.cost.connections.is_some() && has_unequal_speeds,
         ),
         // The ideal gives its keys to others at once, but no broker can tell before its timeout.
-        (
-            Oracle::Help,
-            "a member hangs",
-            matches!(application.scaling, Scaling::Hang { .. }),
-        ),
+        (Oracle::Help, "a member hangs", has_hang),
+        (Oracle::NoHarmLasts, "a member hangs", has_hang),
         (
             Oracle::NeverSlower,
             "shared database",

@@ -28,6 +28,10 @@ const HEALTHY_WAIT_S: f64 = 10.0;
 /// The elastic twin may take so many times as long, plus one handover.
 const SLOWER_MAX: f64 = 1.1;
 
+/// Whatever its application, it may take so many times as long, plus so many seconds.
+const HARM_FACTOR: f64 = 2.0;
+const HARM_EXTRA_S: f64 = 600.0;
+
 /// What a handover takes besides heartbeats and callbacks: a waiting Fetch, and some round trips.
 const HANDOVER_EXTRA_S: f64 = 1.0;
 
@@ -54,6 +58,7 @@ pub(super) const MERGE_WATCH_S: f64 = 60.0;
 pub(super) enum Oracle {
     Untouched,
     NeverSlower,
+    NoHarmLasts,
     OthersFlow,
     NoLongWait,
     NeverMixes,
@@ -92,6 +97,8 @@ pub(super) struct Verdict {
 pub(super) struct Figures {
     /// For each incident, the time from its end until it has drained.
     pub(super) drains_s: Vec<f64>,
+    /// The same times, without the records that were never processed. Other oracles judge those.
+    pub(super) backlogs_s: Vec<f64>,
     pub(super) p99_wait_s: f64,
     pub(super) longest_wait_s: f64,
     pub(super) revocations: usize,
@@ -174,9 +181,10 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 }
 
 impl Oracle {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Untouched,
         Self::NeverSlower,
+        Self::NoHarmLasts,
         Self::OthersFlow,
         Self::NoLongWait,
         Self::NeverMixes,
@@ -196,6 +204,7 @@ impl Oracle {
         match self {
             Self::Untouched => "healthy stays untouched",
             Self::NeverSlower => "never slower",
+            Self::NoHarmLasts => "no harm lasts",
             Self::OthersFlow => "others keep flowing",
             Self::NoLongWait => "no long wait",
             Self::NeverMixes => "never mixes",
@@ -218,7 +227,8 @@ impl Oracle {
             Self::Untouched | Self::NeverSlower | Self::OthersFlow | Self::Settles | Self::Retention => 99,
             Self::NoLongWait => 98,
             Self::Help | Self::Together => 95,
-            Self::NeverMixes
+            Self::NoHarmLasts
+            | Self::NeverMixes
             | Self::Ends
             | Self::FewMoves
             | Self::Even
@@ -235,12 +245,15 @@ impl Figures {
         let mut waits_s = Vec::from_iter(records.iter().enumerate().map(wait_s));
         waits_s.sort_unstable_by(f64::total_cmp);
         let drain_s = |to_s: f64| (history.completed_s(arrived_by(records, to_s)) - to_s).max(0.0);
+        let backlog_s =
+            |to_s: f64| (seconds(history.last_processed(arrived_by(records, to_s))) - to_s).max(0.0);
         let incidents = application.incidents.iter();
         let expired = (0..records.len())
             .filter(|id| history.is_lost_to_retention(*id))
             .count();
         Self {
-            drains_s: incidents.map(|incident| drain_s(incident.to_s)).collect(),
+            drains_s: incidents.clone().map(|incident| drain_s(incident.to_s)).collect(),
+            backlogs_s: incidents.map(|incident| backlog_s(incident.to_s)).collect(),
             p99_wait_s: percentile(&waits_s, 99).unwrap_or(0.0),
             longest_wait_s: percentile(&waits_s, 100).unwrap_or(0.0),
             revocations: history.revocations.len(),
@@ -351,7 +364,11 @@ impl Comparison {
     fn applies(&self, oracle: Oracle) -> bool {
         match oracle {
             // An off twin that has skipped records is no measure.
-            Oracle::NeverSlower | Oracle::Settles | Oracle::Retention if self.off.expired > 0 => false,
+            Oracle::NeverSlower | Oracle::NoHarmLasts | Oracle::Settles | Oracle::Retention
+                if self.off.expired > 0 =>
+            {
+                false
+            }
             Oracle::Untouched | Oracle::Ends if self.standing.is_some() => false,
             Oracle::Even if self.standing.is_none() => false,
             Oracle::Untouched | Oracle::Even => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
@@ -363,7 +380,11 @@ impl Comparison {
             Oracle::Together => matches!(self.drift, Drift::Repeats(_)),
             Oracle::Outage => self.off.revocations_in_outage == Some(Revocations::default()),
             Oracle::Retention => self.races_retention && !self.off.has_deleted_commit,
-            Oracle::NeverSlower | Oracle::FewMoves | Oracle::NoLoss | Oracle::KeyOrder => true,
+            Oracle::NeverSlower
+            | Oracle::NoHarmLasts
+            | Oracle::FewMoves
+            | Oracle::NoLoss
+            | Oracle::KeyOrder => true,
         }
     }
 
@@ -374,6 +395,12 @@ impl Comparison {
             Oracle::NeverSlower => {
                 let (ratio, description) = self.slowest();
                 (ratio > 1.0).then_some(description)
+            }
+            Oracle::NoHarmLasts => {
+                let mut times = elastic.backlogs_s.iter().zip(&off.backlogs_s);
+                let (elastic_s, off_s) =
+                    times.find(|(elastic_s, off_s)| **elastic_s > HARM_FACTOR * **off_s + HARM_EXTRA_S)?;
+                Some(format!("the backlog lasts {elastic_s:.0} s against {off_s:.0} s"))
             }
             Oracle::Help => {
                 let efficiency = self.efficiency().filter(|value| *value < EFFICIENCY_MIN)?;

@@ -132,6 +132,17 @@ fn a_healthy_partition_may_wait_one_handover_and_three_seconds_longer() {
 }
 
 #[test]
+fn a_backlog_may_last_twice_as_long_and_ten_minutes_more_in_any_application() {
+    for (elastic_s, expected) in [(1_400.0, &[][..]), (1_401.0, &[Oracle::NoHarmLasts])] {
+        let violated = violated_after(healthy(), |it| {
+            it.off.backlogs_s = vec![400.0];
+            it.elastic.backlogs_s = vec![elastic_s];
+        });
+        assert_eq!(violated, expected);
+    }
+}
+
+#[test]
 fn drain_and_wait_may_be_a_tenth_and_one_handover_longer() {
     let slower = [Oracle::NeverSlower];
     assert_eq!(

@@ -9,6 +9,9 @@ use super::{is_shared, partitions};
 use crate::elastic::{Decision, DecisionLog, Kind, MemberId, PartitionView, Reading, Snapshot};
 use crate::group::model::TopicPartition;
 
+/// A member is clearly slower than another if a record takes it over so many times as long.
+const SLOW_FACTOR: u64 = 2;
+
 /// The homes in one group.
 #[derive(Debug, Default)]
 pub(super) struct Homes {
@@ -41,7 +44,7 @@ impl Homes {
     }
 
     /// Drops the homes that have left, or have enough partitions by now. In a trial every shared partition needs one,
-    /// and gets the member with the fewest partitions.
+    /// and gets the member with the fewest partitions, if possible one that is not clearly slower than another.
     pub(super) fn review(&mut self, snapshot: &Snapshot, is_trial: bool) {
         self.members.retain(|tp, id| {
             let may_share = snapshot.members.get(id).is_some_and(|it| it.may_share(tp.0));
@@ -83,8 +86,14 @@ impl Homes {
             let candidates = snapshot.members.iter().filter(|(id, member)| {
                 is_trial && member.may_share(tp.0) && member.takes() && roles.allows(id, tp)
             });
-            let chosen =
-                candidates.min_by_key(|(id, _)| (counts.get(id).copied().unwrap_or(0), Reverse(slots(id))));
+            let speeds = candidates
+                .clone()
+                .filter_map(|(_, member)| member.progress.record_us);
+            let slow_us = speeds.min().map(|us| us.saturating_mul(SLOW_FACTOR));
+            let chosen = candidates.min_by_key(|(id, member)| {
+                let is_slow = member.progress.record_us > slow_us;
+                (counts.get(id).copied().unwrap_or(0), is_slow, Reverse(slots(id)))
+            });
             if let Some((id, _)) = chosen {
                 *counts.entry(id).or_default() += 1;
                 self.members.insert(tp, id.clone());

@@ -4,18 +4,22 @@
 //! costlier, so only a trial can tell: all slices merge at their [`homes`], and stay there unless that proves slower.
 //!
 //! ```text
-//! Splitting -- two slow windows of a long backlog --> Merging -- all are whole --> Whole
-//!     ^------------------- it takes too long ------------'                           |
-//!     '------------------- it is slower; or its time is over, and a member needs help
+//! Splitting -- a long backlog has two slow windows,  --> Merging -- all are whole --> Whole
+//!     ^        or one between two timeouts of members                                  |
+//!     '------------- it is slower; or its time is over, it was not clearly faster, and a member needs help
 //! ```
 //!
 //! A needless trial costs a minute or more. So there is none for a short backlog, nor for splits that have once been
-//! clearly faster: a later loss is then that of an outage or of costlier records. Moments are monotonic milliseconds.
+//! clearly faster: a later loss is then that of an outage or of costlier records. That holds until the loss has used up
+//! their whole gain. A merge is never given up, since the splits themselves may be what holds it up.
+//!
+//! Moments are monotonic milliseconds.
 
 mod baseline;
 mod homes;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod window;
 
 use std::collections::BTreeMap;
@@ -24,13 +28,14 @@ use crate::elastic::{Decision, DecisionLog, MemberId, PartitionView, Reading, Sn
 use crate::group::model::TopicPartition;
 use baseline::Baseline;
 use homes::Homes;
+use timeouts::Timeouts;
 use window::{Measurement, Window};
 
 /// The least time and the fewest records that show a speed.
 const WINDOW_MS: u64 = 30_000;
 const RECORDS_MIN: u64 = 60;
 
-/// Splits have proved faster at so many times the speed with whole partitions.
+/// Splits or whole partitions have proved faster at so many times the speed of the other.
 const GAIN_MIN: f64 = 1.3;
 
 /// The backlog must last so many times as long as a measurement; twice that if whole partitions were never measured.
@@ -38,6 +43,9 @@ const WINDOWS_MIN: u64 = 30;
 
 /// Partitions stay whole for so long after the first trial, and twice as long after each further one.
 const WHOLE_MS: u64 = WINDOWS_MIN * WINDOW_MS;
+
+/// They stay whole for at least so many times as long as a window of the splits took, so that the trial has a result.
+const WHOLE_WINDOWS_MIN: u64 = 3;
 
 /// Members that have become so many times as fast since the measurement before may still be filling their caches.
 const WARM_UP_FACTOR: f64 = 1.15;
@@ -57,8 +65,10 @@ pub(super) struct SplitCheck {
     whole: Baseline,
     /// The result of the window before, if it spoke for a change.
     suspect_per_s: Option<f64>,
-    /// Whether the splits of this backlog have proved faster, or are an operator's.
-    is_settled: bool,
+    splits: SplitRecord,
+    timeouts: Timeouts,
+    /// `None` until a trial has measured whole partitions in this backlog.
+    verdict: Option<Verdict>,
     /// Whether the latest trial has shown whole partitions to be as fast. The next one then needs no long backlog.
     is_confirmed: bool,
     /// The trials since splits last proved faster.
@@ -71,7 +81,7 @@ pub(super) struct SplitCheck {
 enum Phase {
     Splitting { trial_from_ms: u64 },
     Merging(Trial),
-    Whole(Trial),
+    Whole { trial: Trial, until_ms: u64 },
 }
 
 impl Default for Phase {
@@ -84,8 +94,44 @@ impl Default for Phase {
 struct Trial {
     /// The records in a second with the splits.
     split_per_s: f64,
-    /// The end of its present phase.
-    until_ms: u64,
+    /// The length of the window that has shown that.
+    window_ms: u64,
+}
+
+/// How the splits of the present backlog have done since the latest trial.
+#[derive(Debug, Default)]
+struct SplitRecord {
+    is_operators: bool,
+    /// Whether a window has proved them faster.
+    has_gained: bool,
+    best_per_s: f64,
+    /// The sums over all windows.
+    records: f64,
+    ms: u64,
+}
+
+impl SplitRecord {
+    fn add(&mut self, measured: Measurement) {
+        self.best_per_s = self.best_per_s.max(measured.per_s);
+        self.records += measured.per_s * measured.ms as f64 / 1e3;
+        self.ms += measured.ms;
+    }
+
+    /// Returns whether slow windows are no reason for a trial.
+    fn is_settled(&self, whole_per_s: Option<f64>) -> bool {
+        let whole_records = whole_per_s.unwrap_or(0.0) * self.ms as f64 / 1e3;
+        let has_lost_gain = self.ms >= WHOLE_MS && self.records < whole_records;
+        self.is_operators || (self.has_gained && !has_lost_gain)
+    }
+}
+
+/// What trials have shown about the present backlog.
+#[derive(Clone, Copy, Debug)]
+struct Verdict {
+    /// Whether whole partitions were clearly faster. The backlog is then split again only if they become slower.
+    is_whole_faster: bool,
+    /// The group's records when a member was last behind.
+    remaining: u64,
 }
 
 fn partitions(snapshot: &Snapshot) -> impl Iterator<Item = (TopicPartition, &PartitionView)> {
@@ -101,6 +147,11 @@ fn is_shared(view: &PartitionView) -> bool {
 
 fn is_moving(view: &PartitionView) -> bool {
     view.awaits_yield || matches!(&view.reading, Reading::Divided(split) if split.has_loose())
+}
+
+fn remaining(snapshot: &Snapshot) -> u64 {
+    let each = partitions(snapshot).map(|(_, view)| view.remaining());
+    each.fold(0, u64::saturating_add)
 }
 
 /// Counts the partitions that a member which is behind has records of.
@@ -142,8 +193,8 @@ impl SplitCheck {
 
     /// Notes that an operator has split or merged a partition. The present backlog gets no trial.
     pub(super) fn overridden(&mut self) {
-        self.enter(Phase::default());
-        self.is_settled = true;
+        self.split_again(0);
+        self.splits.is_operators = true;
     }
 
     /// Notes a planning round. `may_merge` is false if the group's splits must not get a trial for another reason.
@@ -152,86 +203,126 @@ impl SplitCheck {
         let is_behind = snapshot.members.values().any(|member| member.progress.is_behind);
         let has_shared = partitions(snapshot).any(|(_, view)| is_shared(view));
         let is_whole = !has_shared && !partitions(snapshot).any(|(_, view)| is_moving(view));
-        // No member is behind for the moment in which the owners revoke.
-        if is_behind {
-            self.behind = Some((now_ms, backlogs(snapshot)));
-        } else if self
-            .behind
-            .take_if(|(at_ms, _)| now_ms.saturating_sub(*at_ms) >= WINDOW_MS)
-            .is_some()
-        {
-            self.is_settled = false;
-            self.enter(self.phase);
-        }
+        self.note_backlog(snapshot, is_behind);
+        let between_timeouts = self.timeouts.observe(snapshot, has_shared);
+        let is_whole_faster = self.verdict.is_some_and(|verdict| verdict.is_whole_faster);
         match self.phase {
             Phase::Splitting { .. } if self.behind.is_none() => {}
             Phase::Splitting { trial_from_ms } if has_shared => {
-                let may_begin = may_merge && now_ms >= trial_from_ms && !is_ruled_out(snapshot);
                 self.whole.settle(snapshot);
-                self.judge_splits(snapshot, may_begin);
+                let trial = self
+                    .judge_splits(snapshot)
+                    .or_else(|| self.judge_timeouts(snapshot, between_timeouts?));
+                let may_begin = may_merge && now_ms >= trial_from_ms && !is_ruled_out(snapshot);
+                if let Some(trial) = trial.filter(|_| may_begin) {
+                    self.enter(Phase::Merging(trial));
+                }
             }
             Phase::Splitting { .. } if is_whole && is_behind => {
                 self.enter(self.phase);
-                self.whole.estimate(snapshot);
+                // The members' speeds of one round may still be those that they had with the splits.
+                if self.verdict.is_none() {
+                    self.whole.estimate(snapshot);
+                }
             }
-            Phase::Splitting { .. } => {}
             Phase::Merging(trial) if is_whole => {
-                let until_ms = now_ms.saturating_add(self.whole_ms());
+                let whole_ms = self
+                    .whole_ms()
+                    .max(trial.window_ms.saturating_mul(WHOLE_WINDOWS_MIN));
+                let until_ms = now_ms.saturating_add(whole_ms);
                 self.trials += 1;
-                self.enter(Phase::Whole(Trial { until_ms, ..trial }));
+                self.enter(Phase::Whole { trial, until_ms });
             }
-            Phase::Merging(trial) if now_ms >= trial.until_ms => self.give_up(now_ms),
-            Phase::Merging(_) => {}
-            Phase::Whole(trial) if now_ms >= trial.until_ms && needs_help(snapshot) => {
-                self.enter(Phase::default());
+            Phase::Splitting { .. } | Phase::Merging(_) => {}
+            Phase::Whole { until_ms, .. }
+                if now_ms >= until_ms && !is_whole_faster && needs_help(snapshot) =>
+            {
+                self.split_again(0);
             }
-            Phase::Whole(trial) if is_whole && is_behind => self.judge_whole(snapshot, trial),
-            Phase::Whole(_) => self.window = None,
+            Phase::Whole { trial, .. } if is_whole && is_behind => {
+                self.judge_whole(snapshot, trial, is_whole_faster);
+            }
+            Phase::Whole { .. } => self.window = None,
         }
         self.homes.review(snapshot, self.is_in_trial());
     }
 
-    fn judge_splits(&mut self, snapshot: &Snapshot, may_begin: bool) {
-        let measured = self.measure(snapshot, WINDOW_MS);
-        let Some(measured) = measured.filter(|it| it.records >= RECORDS_MIN) else {
+    /// Forgets what held for a backlog that has ended.
+    fn note_backlog(&mut self, snapshot: &Snapshot, is_behind: bool) {
+        let now_ms = snapshot.now.mono_ms;
+        if is_behind {
+            self.behind = Some((now_ms, backlogs(snapshot)));
+            if let Some(verdict) = &mut self.verdict {
+                verdict.remaining = remaining(snapshot);
+            }
             return;
-        };
-        self.window = None;
-        let whole_per_s = self.whole.per_s();
-        if whole_per_s.is_some_and(|whole| measured.per_s >= whole * GAIN_MIN) {
-            self.is_settled = true;
-            self.is_confirmed = false;
-            self.trials = 0;
         }
-        let is_no_faster = !self.is_settled && whole_per_s.is_none_or(|whole| measured.per_s < whole);
-        let previous = std::mem::replace(&mut self.suspect_per_s, is_no_faster.then_some(measured.per_s));
-        if let Some(previous) = previous
-            && is_no_faster
-            && measured.per_s < previous * WARM_UP_FACTOR
-            && may_begin
-            && (self.is_confirmed || self.is_long(snapshot, measured))
-        {
-            self.enter(Phase::Merging(Trial {
-                split_per_s: f64::midpoint(measured.per_s, previous),
-                until_ms: snapshot.now.mono_ms.saturating_add(WHOLE_MS),
-            }));
+        // No member is behind for the moment in which the owners revoke.
+        let has_ended = |(at_ms, _): &mut (u64, u64)| now_ms.saturating_sub(*at_ms) >= WINDOW_MS;
+        if self.behind.take_if(has_ended).is_some() {
+            self.splits = SplitRecord::default();
+            self.timeouts = Timeouts::default();
+            self.enter(self.phase);
+        }
+        // Nor is a new owner before its first commits, which can take far longer. So the records have to be gone too.
+        if self.behind.is_none() {
+            self.verdict
+                .take_if(|verdict| remaining(snapshot) <= verdict.remaining / 2);
         }
     }
 
-    /// Returns whether a trial is short beside what is left of the backlog.
+    /// Measures the splits. Returns a trial if this window and the one before speak for it.
+    fn judge_splits(&mut self, snapshot: &Snapshot) -> Option<Trial> {
+        let measured = self.measure(snapshot, WINDOW_MS)?;
+        if measured.records < RECORDS_MIN {
+            return None;
+        }
+        self.window = None;
+        self.splits.add(measured);
+        let whole_per_s = self.whole.per_s();
+        if whole_per_s.is_some_and(|whole| measured.per_s >= whole * GAIN_MIN) {
+            self.splits.has_gained = true;
+            self.is_confirmed = false;
+            self.trials = 0;
+        }
+        let is_suspect = !self.splits.is_settled(whole_per_s) && self.is_no_faster(measured);
+        let previous = std::mem::replace(&mut self.suspect_per_s, is_suspect.then_some(measured.per_s))?;
+        let is_due =
+            is_suspect && measured.per_s < previous * WARM_UP_FACTOR && self.is_long(snapshot, measured);
+        is_due.then(|| Trial {
+            split_per_s: f64::midpoint(measured.per_s, previous),
+            window_ms: measured.ms,
+        })
+    }
+
+    /// Returns a trial if the group was no faster between two timeouts. Members that time out may never end a window.
+    fn judge_timeouts(&self, snapshot: &Snapshot, measured: Measurement) -> Option<Trial> {
+        let is_due =
+            !self.splits.is_operators && self.is_no_faster(measured) && self.is_long(snapshot, measured);
+        is_due.then_some(Trial {
+            split_per_s: measured.per_s,
+            window_ms: measured.ms,
+        })
+    }
+
+    fn is_no_faster(&self, measured: Measurement) -> bool {
+        self.whole.per_s().is_none_or(|whole| measured.per_s < whole)
+    }
+
+    /// Returns whether a trial is short beside what is left of the backlog, or needs no long one.
     fn is_long(&self, snapshot: &Snapshot, measured: Measurement) -> bool {
-        let remaining: f64 = partitions(snapshot)
-            .map(|(_, view)| view.remaining() as f64)
-            .sum();
+        let remaining = remaining(snapshot) as f64;
         let streams = snapshot.traffic.values();
         let arrivals_per_s: f64 = streams.map(|it| it.steady_per_min as f64 / 60.0).sum();
         let left_ms = remaining * 1e3 / (measured.per_s - arrivals_per_s).max(measured.per_s / 3.0);
         let windows = WINDOWS_MIN * if self.whole.per_s().is_some() { 1 } else { 2 };
-        left_ms >= (windows * measured.ms.min(4 * WINDOW_MS)) as f64
+        self.is_confirmed || left_ms >= (windows * measured.ms.min(4 * WINDOW_MS)) as f64
     }
 
-    fn judge_whole(&mut self, snapshot: &Snapshot, trial: Trial) {
-        let Some(measured) = self.measure(snapshot, WINDOW_MS / 3) else {
+    fn judge_whole(&mut self, snapshot: &Snapshot, trial: Trial, is_whole_faster: bool) {
+        // A few costly records must not undo a clear result.
+        let least_ms = if is_whole_faster { WHOLE_MS } else { WINDOW_MS / 3 };
+        let Some(measured) = self.measure(snapshot, least_ms) else {
             return;
         };
         let expected = trial.split_per_s * measured.ms as f64 / 1e3;
@@ -243,6 +334,12 @@ impl SplitCheck {
         }
         self.window = None;
         self.whole.measured(measured.per_s);
+        // Splits that were faster at some time may only have met a slow spell, which has ended since.
+        let clearly_faster_per_s = self.splits.best_per_s.max(trial.split_per_s * GAIN_MIN);
+        self.verdict = Some(Verdict {
+            is_whole_faster: is_whole_faster || measured.per_s >= clearly_faster_per_s,
+            remaining: remaining(snapshot),
+        });
         let level = trial.split_per_s * AS_FAST;
         let is_slower = measured.per_s < level;
         self.is_confirmed = !is_slower;
@@ -265,6 +362,15 @@ impl SplitCheck {
     fn give_up(&mut self, now_ms: u64) {
         let trial_from_ms = now_ms.saturating_add(self.whole_ms() / 6);
         self.is_confirmed = false;
+        self.split_again(trial_from_ms);
+    }
+
+    fn split_again(&mut self, trial_from_ms: u64) {
+        self.splits = SplitRecord::default();
+        self.timeouts.restart();
+        if let Some(verdict) = &mut self.verdict {
+            verdict.is_whole_faster = false;
+        }
         self.enter(Phase::Splitting { trial_from_ms });
     }
 

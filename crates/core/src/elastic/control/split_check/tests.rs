@@ -238,12 +238,12 @@ fn partitions_that_are_as_fast_stay_whole_until_their_time_is_over_and_a_member_
         group.snapshot.members.get_mut("a").unwrap().progress.backlog_ms = ms;
     };
     set_backlog(&mut group, 600_000);
-    group.run(890, &["a"], 20);
+    group.run(890, &["a"], 14);
     set_backlog(&mut group, 50_000);
-    group.run(600, &["a"], 20);
+    group.run(600, &["a"], 14);
     assert_eq!(group.targets(), ["a"]);
     set_backlog(&mut group, 60_000);
-    group.run(1, &["a"], 20);
+    group.run(1, &["a"], 14);
     assert!(group.targets().is_empty());
     // What is left would be too short for a first trial.
     group.split(0, 5_000);
@@ -252,10 +252,116 @@ fn partitions_that_are_as_fast_stay_whole_until_their_time_is_over_and_a_member_
 }
 
 #[test]
-fn a_trial_whose_slices_do_not_merge_is_given_up() {
+fn a_merge_is_never_given_up() {
     let mut group = Group::just_split(LONG);
-    group.run(65 + 880, &MEMBERS, 3);
-    assert_eq!(group.targets().len(), 1);
-    group.run(30, &MEMBERS, 3);
+    group.run(4_000, &MEMBERS, 3);
+    assert_eq!(group.targets(), ["a"]);
+}
+
+/// Returns a group whose whole partition has proved far faster than its split, and whose owner needs help.
+fn far_faster_when_whole() -> Group {
+    let mut group = Group::merged();
+    group.snapshot.members.get_mut("a").unwrap().progress.backlog_ms = 600_000;
+    group.run(4_000, &["a"], 20);
+    assert_eq!(group.targets(), ["a"]);
+    group
+}
+
+#[test]
+fn a_backlog_that_was_clearly_faster_when_whole_is_not_split_again_but_the_next_one_is() {
+    let mut group = far_faster_when_whole();
+    // Its owner is replaced, and the new one is not measured for some minutes.
+    group.run(300, &[], 1);
+    group.run(100, &["a"], 20);
+    assert_eq!(group.targets(), ["a"]);
+    group.whole(0, "a", 0);
+    group.run(31, &[], 1);
+    group.whole(0, "a", LONG);
+    group.run(1, &["a"], 20);
     assert!(group.targets().is_empty());
+}
+
+#[test]
+fn only_a_lasting_loss_of_speed_undoes_that_result() {
+    let mut group = far_faster_when_whole();
+    group.run(120, &["a"], 2);
+    group.run(1_800, &["a"], 20);
+    assert_eq!(group.targets(), ["a"]);
+    group.run(1_800, &["a"], 2);
+    assert!(group.targets().is_empty());
+}
+
+#[test]
+fn the_speeds_of_one_round_do_not_replace_the_result_of_a_trial() {
+    let mut group = Group::merged();
+    group.snapshot.members.get_mut("a").unwrap().progress.backlog_ms = 600_000;
+    group.run(902, &["a"], 14);
+    assert!(group.targets().is_empty());
+    group.run(1, &["a"], 1);
+    group.split(0, LONG);
+    group.run(65, &MEMBERS, 3);
+    assert_eq!(group.targets(), ["a"]);
+}
+
+#[test]
+fn splits_that_were_clearly_faster_get_a_trial_once_they_have_lost_their_gain() {
+    let mut group = Group::just_split(LONG);
+    // They gain 18,000 records, and then lose 16 in each second.
+    group.run(900, &MEMBERS, 10);
+    group.run(1_100, &MEMBERS, 1);
+    assert!(group.targets().is_empty());
+    group.run(150, &MEMBERS, 1);
+    assert_eq!(group.targets(), ["a"]);
+}
+
+#[test]
+fn two_timeouts_bring_a_trial_if_the_splits_were_slower_between_them() {
+    for (each_per_s, has_one_when_whole, has_trial) in
+        [(3, false, true), (10, false, false), (3, true, false)]
+    {
+        let mut group = Group::new();
+        group.whole(0, "a", LONG);
+        group.run(2, &["a"], 20);
+        group.snapshot.memory.timeouts += u64::from(has_one_when_whole);
+        group.run(2, &["a"], 20);
+        group.split(0, LONG);
+        // Commits that come once in ten minutes let no other window end.
+        group.snapshot.members.get_mut("d").unwrap().commits.interval_ms = Some(600_000);
+        for _ in 0..2 {
+            assert!(group.targets().is_empty());
+            group.snapshot.memory.timeouts += 1;
+            group.run(100, &MEMBERS, each_per_s);
+        }
+        assert_eq!(group.targets().len(), usize::from(has_trial), "{each_per_s}");
+    }
+}
+
+#[test]
+fn the_timeouts_of_an_outage_bring_no_trial() {
+    let mut group = Group::just_split(LONG);
+    for _ in 0..10 {
+        group.snapshot.now.mono_ms += 300_000;
+        group.snapshot.memory.timeouts += 1;
+        group.check.observe(&group.snapshot, true);
+    }
+    group.run(100, &MEMBERS, 10);
+    assert!(group.targets().is_empty());
+}
+
+#[test]
+fn a_partition_without_a_home_does_not_merge_at_a_slow_member() {
+    let mut group = Group::new();
+    group.split(0, LONG);
+    group.run(60, &MEMBERS, 3);
+    while group.targets().is_empty() {
+        group.snapshot.now.mono_ms += 1_000;
+        for (id, member) in &mut group.snapshot.members {
+            member.commits.last_ms = Some(group.snapshot.now.mono_ms);
+            member.progress.committed_records += 3;
+            member.progress.record_us = Some(if id == "c" { 100_000 } else { 400_000 });
+        }
+        group.check.observe(&group.snapshot, true);
+        assert!(group.snapshot.now.mono_ms < 100_000);
+    }
+    assert_eq!(group.targets(), ["c"]);
 }
