@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use super::Steering;
 use super::fetches::{FetchContext, History, Screened};
-use super::lookalikes::Holder;
+use super::lookalikes::{Holder, is_alone};
 use super::reassignment::Reassignment;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
@@ -158,7 +158,8 @@ impl Steering {
 
     /// Returns whether a Fetch of a log offset is where the owner in a group that has not split the partition may be.
     ///
-    /// While one of the `holders` like it has yet to fetch its slice, a start at the end looks like its seek on assignment.
+    /// While one of the `holders` like it has yet to fetch its slice, the Fetch may also be its seek on assignment. Beside
+    /// other members it would then share their keys, at any offset. Alone it would skip records by a start at the end.
     /// A restart forgets which ends were looked up, so the first offset of a connection may then be one.
     pub(super) fn fits_unsplit_group(&self, fetch: &FetchContext<'_>, holders: &[Holder<'_>]) -> bool {
         let tp = fetch.request.key;
@@ -166,6 +167,12 @@ impl Steering {
         let connection = fetch.caller.connection;
         let watched = self.readers.get(connection, tp);
         let mut unconfirmed = holders.iter().filter(|holder| holder.is_unconfirmed).peekable();
+        if unconfirmed
+            .clone()
+            .any(|holder| !is_alone(holder.group, tp, holder.chain))
+        {
+            return false;
+        }
         let may_be_seek = unconfirmed.peek().is_some();
         let is_recovered =
             unconfirmed.any(|holder| fetch.ownership.is_recovered(holder.group.id, tp, holder.name));

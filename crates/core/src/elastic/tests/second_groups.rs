@@ -47,7 +47,6 @@ fn a_second_group_reads_on_beside_a_member_without_a_connection() {
 fn a_second_group_without_a_commit_starts_at_the_end_once_the_members_have_fetched_their_slices() {
     let mut world = with_one_reader();
     world.add_second_group();
-    assert_eq!(world.screened("earliest", 0), Screening::Serve);
     world.look_up("latest", OffsetLookup::End(END));
     assert_eq!(world.screened("latest", END), WITHHELD, "it may be b");
     world.fetch_position("b");
@@ -77,9 +76,18 @@ fn beside_second_group() -> World {
 }
 
 #[test]
+fn a_second_group_does_not_hide_a_seek_to_a_stored_offset() {
+    for offset in [700, 750] {
+        let mut world = beside_second_group();
+        assert_eq!(world.screened("other", offset), WITHHELD, "it may be b");
+        world.fetch_position("b");
+        assert_eq!(world.screened("other", offset), Screening::Serve);
+    }
+}
+
+#[test]
 fn a_second_group_does_not_hide_a_seek_to_the_end() {
     let mut world = beside_second_group();
-    assert_eq!(world.screened("other", 700), Screening::Serve);
     world.look_up("b", OffsetLookup::End(END));
     assert_eq!(world.screened("b", END), WITHHELD);
 }
@@ -91,8 +99,8 @@ fn a_second_group_does_not_hide_a_seek_to_the_end_after_a_restart() {
     world.calm();
     world.second_group_heartbeat();
     world.fetch_position("a");
-    assert_eq!(world.screened("other", 700), Screening::Serve);
     assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.fetch_position("b");
     assert_eq!(world.screened("other", 750), Screening::Serve);
 }
 
