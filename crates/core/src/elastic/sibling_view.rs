@@ -62,7 +62,7 @@ fn too_many(siblings: &[TopicPartition]) -> Option<String> {
     })
 }
 
-/// Names a sibling that has records and no committed offset: where its owner began is the owner's own choice.
+/// Names a sibling in which the group's position is not certain. Without a commit, it is the owner's own choice.
 fn without_offset(
     group: &GroupEdit<'_, '_>,
     ownership: &Ownership,
@@ -73,10 +73,13 @@ fn without_offset(
     }
     let topics = group.topics();
     let positions = ownership.positions(group.view());
-    let (topic, partition) = siblings.iter().find(|tp| {
-        positions.committed(**tp).is_none() && topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1)
-    })?;
+    let (topic, partition) = siblings.iter().find(|tp| !positions.is_certain(topics, **tp))?;
     let name = topics.by_id(*topic)?.name;
+    if topics.has_unknown_bounds(*topic, *partition) {
+        return Some(format!(
+            "and cannot be split together before Kafka has reported the offsets of {name}-{partition}"
+        ));
+    }
     Some(format!(
         "and cannot be split together before the group has committed an offset in {name}-{partition}"
     ))

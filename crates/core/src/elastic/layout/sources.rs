@@ -243,10 +243,7 @@ impl<'a> Sources<'a> {
 
     /// Returns whether the position of a group in a partition is certain.
     pub(in crate::elastic) fn has_position(&self, tp: TopicPartition) -> bool {
-        let topics = self.topics;
-        let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
-        let committed = self.ownership.positions(self.group).committed(tp);
-        !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || committed.is_some())
+        self.ownership.positions(self.group).is_certain(self.topics, tp)
     }
 
     /// Returns whether more members share a partition than a limit or the end of its split allows.

@@ -59,6 +59,12 @@ impl Ownership {
 }
 
 impl<'a> Positions<'a> {
+    /// Returns whether the group's position in a partition is certain: it has a commit there, or the log is known to be empty.
+    pub(crate) fn is_certain(self, topics: &dyn Topics, tp: TopicPartition) -> bool {
+        let is_empty = topics.log_start(tp.0, tp.1) == topics.log_end(tp.0, tp.1);
+        !topics.has_unknown_bounds(tp.0, tp.1) && (is_empty || self.committed(tp).is_some())
+    }
+
     /// Calls `read` with the volatile half of a cursor, which is empty unless the cursor is split.
     pub(in crate::elastic) fn with_live<T>(self, tp: TopicPartition, read: impl FnOnce(&Live) -> T) -> T {
         match self.ownership.splits.get(self.group.id, tp) {

@@ -126,6 +126,23 @@ fn a_sibling_with_records_and_no_committed_offset_is_waited_for() {
 }
 
 #[test]
+fn a_sibling_is_not_taken_for_empty_while_its_offsets_are_unknown() {
+    let mut join = Join::empty();
+    join.join("a", &BOTH);
+    join.write("t", 20_000);
+    join.commit("a", "t", 100);
+    join.bench.topics.has_unknown_bounds = true;
+    join.join("b", &BOTH);
+    join.live(3);
+    assert_eq!(join.holders(), 1);
+    assert!(join.has_refused("before Kafka has reported the offsets"));
+    join.bench.topics.has_unknown_bounds = false;
+    join.commit("a", "t", 200);
+    join.live(3);
+    assert_eq!(join.holders(), 2);
+}
+
+#[test]
 fn a_member_that_is_done_takes_the_same_slots_of_both_topics() {
     let mut join = Join::with_backlog(&["b"]);
     join.live(3);

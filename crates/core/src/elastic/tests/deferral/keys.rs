@@ -43,7 +43,7 @@ impl Incident {
     }
 
     /// Returns a group of four members, in whose partitions one key has nine tenths of a backlog.
-    fn importing(names: &[&'static str], assignor: &'static str, partitions: usize) -> Self {
+    pub(super) fn importing(names: &[&'static str], assignor: &'static str, partitions: usize) -> Self {
         let mut incident = Self::new(names, assignor, &vec![1_500; partitions], &["a", "b", "c", "d"]);
         incident.import = FIRST..FIRST + 1_500;
         // A member whose first Fetch is not at its committed offset counts as one that seeks.
@@ -51,7 +51,7 @@ impl Incident {
         incident
     }
 
-    fn brake(&mut self, part: &Part, brake: PartBrake) {
+    pub(super) fn brake(&mut self, part: &Part, brake: PartBrake) {
         let bench = &mut self.bench;
         let before = bench.coordinator.brakes("g");
         let mut settings = Values::new();
@@ -71,7 +71,7 @@ impl Incident {
             .has_stopped_part(&self.bench.topics, "g", part)
     }
 
-    fn has_layout(&self) -> bool {
+    pub(super) fn has_layout(&self) -> bool {
         self.bench.coordinator.has_key_layout("g")
     }
 
@@ -80,7 +80,7 @@ impl Incident {
     }
 
     /// Runs for a while, and returns the members that have got records of the loud key, and those that have got others.
-    fn readers_during(&mut self, seconds: u64) -> [BTreeSet<&'static str>; 2] {
+    pub(super) fn readers_during(&mut self, seconds: u64) -> [BTreeSet<&'static str>; 2] {
         let before = self.processed.len();
         self.run(seconds, 10);
         [true, false].map(|is_loud| {

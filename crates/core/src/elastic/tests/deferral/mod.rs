@@ -3,6 +3,7 @@
 mod fixture;
 mod keys;
 mod lags;
+mod limits;
 mod rules;
 
 use crate::elastic::Mode;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::super::planning::slot_of;
 use super::fixture::{FIRST, Incident};
-use crate::elastic::gate::Permitted;
 use crate::elastic::{Entry, Mode};
 use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
@@ -390,15 +389,8 @@ fn commits_that_stand_at_the_last_record_for_a_minute_cancel() {
 fn a_partition_stays_with_one_member_until_that_has_fetched_its_slice() {
     let mut incident = Incident::deferring();
     let tp = incident.tp(0);
+    incident.await_reader(tp);
     let topics = incident.bench.topics.clone();
-    let mut step = Step::new(incident.bench.now, &topics);
-    let coordinator = &mut incident.bench.coordinator;
-    coordinator.change(&mut step, "g", |elastic, group| {
-        elastic.ownership.await_reader("g", tp);
-        let merge = Permitted::for_stuck_member(tp);
-        elastic.ownership.assign_to_one(group, &merge, None)
-    });
-    incident.bench.take(step.effects);
     let is_kept_whole = |incident: &mut Incident| {
         let mut step = Step::new(incident.bench.now, &topics);
         let snapshot = incident.bench.coordinator.snapshot(&mut step, "g", &Uncounted);
