@@ -149,7 +149,8 @@ impl Link {
     ) -> (Self, T) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (host, port) = (address.ip().to_string(), address.port());
+        let host = address.ip().to_string();
+        let port = address.port();
         let (kafka, rest) = start(Advertised { host, port }).await;
         let faults = Arc::default();
         tokio::spawn(accept(

@@ -170,7 +170,8 @@ async fn only_one_of_two_nodes_coordinates_a_streams_group() {
             .await
             .unwrap()
     };
-    let (first, second) = (start().await, start().await);
+    let first = start().await;
+    let second = start().await;
     let mut joined = None;
     until(async || {
         let found = coordinator(&first).await;

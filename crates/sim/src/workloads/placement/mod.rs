@@ -124,10 +124,8 @@ impl Run {
             return;
         }
         let node = moving.map_or_else(|| rng.index(NODES), |shard| shard.host.link.node);
-        let (kind, for_ms) = (
-            rng.below(10),
-            rng.between(500, 12_000).min(FAULTS_END_MS - now_ms),
-        );
+        let kind = rng.below(10);
+        let for_ms = rng.between(500, 12_000).min(FAULTS_END_MS - now_ms);
         match kind {
             _ if !self.nodes.is_running(node) => self.nodes.start_node(node),
             0 | 1 => self.nodes.stop_node(node),
