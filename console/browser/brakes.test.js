@@ -52,8 +52,7 @@ test("the brakes show in the group's state, and a suspended group can be reset",
 
 test("a key and a partition are braked, listed and lifted, and a dialog sends only what it shows", { timeout: 180_000 }, async () => {
   await broker.run(["topic", "create", "jobs", "-p", "2"]);
-  // t002 and t166 have the same slot.
-  for (const partition of ["0", "1"]) await broker.run(["produce", "jobs", "-p", partition, "--input", "kv"], "t001:a\nt002:b\nt166:c\n");
+  for (const partition of ["0", "1"]) await broker.run(["produce", "jobs", "-p", partition, "--input", "kv"], "t001:a\nt166:c\n");
   await broker.run(["group", "reset", "tenants", "--topic", "jobs", "--to-earliest", "--execute"]);
   await broker.enable("tenants");
   const { page, close } = await open(browser, `${broker.url}/#/groups/tenants`);
@@ -77,8 +76,8 @@ test("a key and a partition are braked, listed and lifted, and a dialog sends on
   await page.getByLabel("Applies to").selectOption("key");
   await page.getByLabel("Value of the ordering key").fill("t002");
   await button("Suspend").click();
-  await dialog.getByText('has the same slot as "t166"').waitFor();
-  await page.getByLabel("Also if other keys").check();
+  await dialog.getByText('key "t002" is in none of').waitFor();
+  await page.getByLabel("Also if no sampled record").check();
   assert.match(await dialog.locator(".command").textContent(), /^anabranch group suspend tenants --key t002 --force --admin/);
   assert.deepEqual(await submit("Suspend"), { key: "t002", force: true });
   await panel.getByRole("row", { name: /key "t002".*suspended/ }).waitFor();

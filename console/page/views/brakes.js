@@ -76,7 +76,7 @@ function partFields(onChange, chosenKey) {
   const force = h("input", { type: "checkbox" });
   const topic = h("input", { class: "wide", autocomplete: "off", required: true });
   const partition = wholeNumberInput({ placeholder: "all" });
-  const ofKey = h("fieldset", {}, field("Value of the ordering key", key), h("label", {}, force, " Also if other keys share its slot, or no sampled record has it"));
+  const ofKey = h("fieldset", {}, field("Value of the ordering key", key), h("label", {}, force, " Also if no sampled record has it, or other keys would wait"));
   const ofTopic = h("fieldset", {}, field("Name of the topic", topic), field("Number of the partition", partition));
 
   function show() {
@@ -91,7 +91,7 @@ function partFields(onChange, chosenKey) {
   show();
   kind.addEventListener("input", show);
   for (const input of [kind, key, topic, partition]) input.addEventListener("input", onChange);
-  // The consent was for the neighbours of another key.
+  // The consent was for another key.
   key.addEventListener("input", () => { force.checked = false; });
   return {
     elements: [field("Applies to", kind), ofKey, ofTopic],

@@ -16,6 +16,9 @@ pub const DEFERRAL: u32 = 9;
 /// The format from which the decision log stores the cause of each decision.
 pub const CAUSES: u32 = 11;
 
+/// The format that a cursor with own slots needs. Before it, a brake on a key holds for the key's whole slot.
+pub const OWN_SLOTS: u32 = 11;
+
 /// The settings that an older release would ignore to a group's harm, with the format that each needs.
 pub(crate) const SETTINGS: &[(&str, u32)] = &[
     ("elastic.brakes.keys", 10),

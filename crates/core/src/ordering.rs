@@ -2,7 +2,9 @@
 
 mod barrier;
 mod deferral;
+mod own_slots;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,6 +19,8 @@ use anabranch_wire::slot::{Slot, SlotRule};
 pub use barrier::{Barrier, BarrierCause, KeyCheck};
 pub(crate) use deferral::even_of;
 pub use deferral::{Deferral, FREED_SLOTS, RecordsLeft};
+pub use own_slots::{OWN_SLOTS_MAX, OwnSlots};
+pub(crate) use own_slots::{Refill, get_slot, own_slots_near};
 
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
@@ -32,13 +36,15 @@ pub enum TrialState {
     Rejected,
 }
 
-/// All that decides the slot of a record. A split cursor changes its scheme only to begin or end a deferral.
+/// All that decides the slot of a record. A split cursor changes its scheme only for a deferral or an own slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SlotScheme {
     /// By the record's key or offset.
     Rule(SlotRule),
     /// By the value of an ordering key.
     Ordered(OrderingKey),
+    /// By one of those two, except for some keys that have a slot to themselves.
+    Own(Arc<OwnSlots>),
     /// By one of the others, and by the side of a boundary that the record is on.
     Deferred(Arc<Deferral>),
 }
@@ -53,7 +59,7 @@ impl SlotScheme {
     pub fn deferral(&self) -> Option<&Deferral> {
         match self {
             Self::Deferred(deferral) => Some(deferral),
-            Self::Rule(_) | Self::Ordered(_) => None,
+            Self::Rule(_) | Self::Ordered(_) | Self::Own(_) => None,
         }
     }
 
@@ -62,13 +68,23 @@ impl SlotScheme {
         self.deferral().map_or(self, Deferral::ordinary)
     }
 
-    /// Returns the slot of the record at `offset` that has this slot under [`Self::ordinary`].
+    /// Returns the slot of the record at `offset` that has this slot under [`Self::hashed`], if its key has no own slot.
     #[inline]
-    pub fn place(&self, ordinary: Slot, offset: Offset) -> Slot {
-        match self {
-            Self::Deferred(deferral) => deferral.place(ordinary, offset),
-            Self::Rule(_) | Self::Ordered(_) => ordinary,
-        }
+    pub fn place(&self, hashed: Slot, offset: Offset) -> Slot {
+        self.place_value(hashed, offset, || None)
+    }
+
+    /// Does [`Self::place`] for any record. `value` returns its [`Self::value_of`], and is called only where that decides.
+    #[inline]
+    pub fn place_value<'a>(
+        &self,
+        hashed: Slot,
+        offset: Offset,
+        value: impl FnOnce() -> Option<Cow<'a, [u8]>>,
+    ) -> Slot {
+        let ordinary = self.own_slots().map_or(hashed, |own| own.place(hashed, value));
+        self.deferral()
+            .map_or(ordinary, |deferral| deferral.place(ordinary, offset))
     }
 
     /// Returns the rule for an index that was made with [`Self::ordering_key`].
@@ -76,7 +92,7 @@ impl SlotScheme {
         match self {
             Self::Rule(rule) => *rule,
             Self::Ordered(_) => SlotRule::CURRENT,
-            Self::Deferred(deferral) => deferral.ordinary().rule(),
+            Self::Own(_) | Self::Deferred(_) => self.hashed().rule(),
         }
     }
 
@@ -85,7 +101,7 @@ impl SlotScheme {
         match self {
             Self::Rule(_) => None,
             Self::Ordered(key) => Some(key),
-            Self::Deferred(deferral) => deferral.ordinary().ordering_key(),
+            Self::Own(_) | Self::Deferred(_) => self.hashed().ordering_key(),
         }
     }
 
@@ -94,8 +110,9 @@ impl SlotScheme {
         match self {
             Self::Rule(rule) => rule.slot(record.key, base_offset, offset),
             Self::Ordered(key) => key.slot(record),
-            Self::Deferred(deferral) => {
-                deferral.place(deferral.ordinary().slot(record, base_offset, offset), offset)
+            Self::Own(_) | Self::Deferred(_) => {
+                let hashed = self.hashed().slot(record, base_offset, offset);
+                self.place_value(hashed, offset, || self.value_of(record))
             }
         }
     }
@@ -106,6 +123,7 @@ impl SlotScheme {
             Self::Rule(SlotRule::IgnoringKeys) | Self::Deferred(_) => None,
             Self::Rule(rule) => Some(rule.slot(Some(value), 0, 0)),
             Self::Ordered(_) => Some(anabranch_ordering::slot_of(Some(value))),
+            Self::Own(own) => Some(own.place(own.hashed().slot_of_value(value)?, || Some(value.into()))),
         }
     }
 
@@ -116,7 +134,7 @@ impl SlotScheme {
         is_unordered(other) || (!is_unordered(self) && self.ordering_key() == other.ordering_key())
     }
 
-    /// Writes its kind, which is not 0, and its ordering key or its boundary.
+    /// Writes its kind, which is not 0, and its ordering key, its own slots or its boundary.
     pub(crate) fn put(&self, e: &mut Encoder) {
         match self {
             Self::Rule(SlotRule::ByBatch) => e.u8(1),
@@ -129,6 +147,10 @@ impl SlotScheme {
             Self::Deferred(deferral) => {
                 e.u8(5);
                 deferral.put(e);
+            }
+            Self::Own(own) => {
+                e.u8(6);
+                own.put(e);
             }
         }
     }
@@ -148,6 +170,14 @@ impl SlotScheme {
         unknown: &'static str,
     ) -> Result<Self, CodecError> {
         match kind {
+            6 => OwnSlots::get(d),
+            _ => Self::get_hashed(d, kind, unknown),
+        }
+    }
+
+    /// Does [`Self::get`] where no boundary and no own slot can be.
+    fn get_hashed(d: &mut Decoder<'_>, kind: u8, unknown: &'static str) -> Result<Self, CodecError> {
+        match kind {
             1 => Ok(Self::Rule(SlotRule::ByBatch)),
             2 => Ok(Self::Rule(SlotRule::ByOffset)),
             3 => Ok(Self::Rule(SlotRule::IgnoringKeys)),
@@ -164,7 +194,7 @@ impl fmt::Display for SlotScheme {
             Self::Rule(SlotRule::IgnoringKeys) => "none",
             Self::Rule(_) => "key",
             Self::Ordered(key) => key.as_str(),
-            Self::Deferred(deferral) => return deferral.ordinary().fmt(f),
+            Self::Own(_) | Self::Deferred(_) => return self.hashed().fmt(f),
         })
     }
 }

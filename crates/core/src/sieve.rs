@@ -89,6 +89,19 @@ impl Sieve {
         &self.scheme
     }
 
+    /// Returns the hashed slots in which a record's value decides whether it belongs to the slice. In all others a reader
+    /// may ask [`Self::keeps`] about [`SlotScheme::place`].
+    pub fn slots_decided_by_value(&self) -> SlotSet {
+        let Some(own) = self.scheme.own_slots() else {
+            return SlotSet::empty();
+        };
+        let is_deferred = self.scheme.deferral().is_some();
+        let differing = own
+            .entries()
+            .filter(|entry| is_deferred || self.from_of(entry.slot) != self.from_of(own.shared(entry.home)));
+        differing.map(|entry| entry.home).collect()
+    }
+
     /// Returns the rule of [`Self::scheme`].
     pub fn rule(&self) -> SlotRule {
         self.scheme.rule()

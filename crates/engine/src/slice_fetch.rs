@@ -189,6 +189,7 @@ impl SliceSeen {
             && self.plan.slice == plan.slice
             && self.plan.from == plan.from
             && self.plan.sieve.to() == plan.sieve.to()
+            && self.plan.sieve.scheme().own_slots() == plan.sieve.scheme().own_slots()
     }
 
     /// Whether nothing of the slice can be there to be read.

@@ -34,7 +34,9 @@ const UPSTREAM: [Mutant; 13] = [
 const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurable];
 
 /// They are tried on the seeds of `--tenants`.
-const OF_TENANTS: [Fault; 6] = [
+const OF_TENANTS: [Fault; 8] = [
+    Fault::NeighbourHeld,
+    Fault::UnequalSlotsJoined,
     Fault::StoppedBeforeRevoked,
     Fault::HeldSlotGranted,
     Fault::SuspendedRecordPassed,

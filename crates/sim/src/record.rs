@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use anabranch_core::ids::TopicId;
 use anabranch_wire::batch::{BatchBuilder, BatchHeader, Compression, DecompressLimits, records};
-use anabranch_wire::slot::{Slot, SlotRule};
+use anabranch_wire::slot::slot_of_key;
 use bytes::Bytes;
 
 use crate::entity::Envelope;
@@ -37,7 +37,13 @@ pub(crate) const KEYED_IDS: RecordId = 1 << 27;
 /// In a run with loud keys, the numbers of records have this bit.
 pub(crate) const LOUD_IDS: RecordId = 1 << 26;
 
-/// Such a run has waves of so many records. In three waves of four, one key has nine records of ten.
+/// In a run with brakes, the numbers of records have this bit. Some of its keys are neighbours of the first two.
+pub(crate) const NEIGHBOUR_IDS: RecordId = 1 << 25;
+
+/// Of a hundred records that are not loud, so many have such a key.
+const NEIGHBOUR_PERCENT: u64 = 15;
+
+/// A run with loud keys has waves of so many records. In three waves of four, one key has nine records of ten.
 const WAVE_RECORDS: u64 = 400;
 
 /// How many keys there are.
@@ -141,7 +147,24 @@ pub fn key(id: RecordId) -> Option<&'static [u8]> {
     } else {
         key_number(Rng::new(id).bits())
     };
+    let mut rng = Rng::new(id.rotate_left(31));
+    if has_key && id & NEIGHBOUR_IDS != 0 && rng.percent(NEIGHBOUR_PERCENT) {
+        return Some(neighbour(rng.below(4)));
+    }
     has_key.then(|| key_of_number(number))
+}
+
+/// Returns one of four keys. Their slots are those of the first two keys, and the other slots of those pairs.
+pub(crate) fn neighbour(number: u64) -> &'static [u8] {
+    static ALL: LazyLock<Vec<String>> = LazyLock::new(|| {
+        let find = |number: u16| {
+            let slot = slot_of_key(key_of_number(u64::from(number % 2))).get() ^ (number / 2);
+            let mut names = (0..1_000_000).map(|tried| format!("near-{tried}"));
+            names.find(|name| slot_of_key(name.as_bytes()).get() == slot)
+        };
+        (0..4).filter_map(find).collect()
+    });
+    ALL[number as usize].as_bytes()
 }
 
 /// Returns one of the keys. Those with the lowest numbers have the most records.
@@ -154,15 +177,6 @@ pub(crate) fn key_of_number(number: u64) -> &'static [u8] {
 /// Returns the value that orders a record in its run: its entity, or else its key.
 pub(crate) fn ordering_key(id: RecordId) -> Option<&'static [u8]> {
     if id > ENTITY_IDS { entity(id) } else { key(id) }
-}
-
-/// Returns the slot of such a value, in a run whose records are numbered from `base`.
-pub(crate) fn slot_of_ordering_key(base: RecordId, value: &[u8]) -> Slot {
-    if base >= ENTITY_IDS {
-        crate::entity::slot(Some(value))
-    } else {
-        SlotRule::CURRENT.slot(Some(value), 0, 0)
-    }
 }
 
 /// Returns the entity of a record in a run with an ordering key. Where keys are often missing, one record in 13 has none.

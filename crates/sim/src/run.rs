@@ -174,6 +174,9 @@ impl Run {
         if plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_loud_keys) {
             oracle.ledger.base |= crate::record::LOUD_IDS;
         }
+        if plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_brakes) {
+            oracle.ledger.base |= crate::record::NEIGHBOUR_IDS;
+        }
         if keep == Keep::Whole {
             oracle.story.keep();
         }

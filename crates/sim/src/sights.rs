@@ -253,6 +253,8 @@ sights! {
     // From here on only with tenants.
     KeyStopped: "the suspension of a key took effect",
     PartitionStopped: "the suspension of a topic or partition took effect",
+    OwnSlotGiven: "a key got an own slot in a running split",
+    OwnSlotReturned: "a key gave its own slot back",
     KeyLimited: "an operator limited a key",
     PartitionLimited: "an operator limited a topic or partition",
     KeyFailed: "a member retried a record of a failing key",

@@ -33,7 +33,7 @@ pub(super) struct SuspendArgs {
     group: String,
     #[command(flatten)]
     parts: PartArgs,
-    /// Suspend a key although no sampled record has it, or other keys have the same slot and wait with it.
+    /// Suspend a key although no sampled record has it, or other keys would wait with it.
     #[arg(long, requires = "key", conflicts_with = "topic")]
     force: bool,
     /// How long to wait until all members have stopped. The suspension stays in force afterwards.
@@ -63,7 +63,7 @@ pub(super) struct LimitArgs {
     slices_max: Option<NewLimit>,
     #[command(flatten)]
     parts: PartArgs,
-    /// Limit a key although no sampled record has it, or other keys have the same slot and are limited with it.
+    /// Limit a key although no sampled record has it, or other keys would be limited with it.
     #[arg(long, requires = "key", conflicts_with = "topic")]
     force: bool,
     /// How long to wait until a node applies the rate limit in full. The limit stays in force afterwards.

@@ -224,32 +224,21 @@ fn a_suspended_key_keeps_its_group_from_kafka_also_without_members_and_at_the_ne
 }
 
 #[test]
-fn a_key_with_a_neighbour_needs_force_and_so_does_an_unknown_one() {
+fn a_neighbour_flows_beside_a_suspended_key_and_an_unknown_key_needs_force() {
     for at_node in [false, true] {
         let mut tenants = Tenants::start(at_node);
         tenants.join(["one", "two"]);
         tenants.work_until("the first records", |tenants| tenants.processed.len() == 20);
-        for line in [
-            "group suspend g --key t002",
-            "group limit g --key t002 --records-per-second 5",
-        ] {
-            has(&tenants.run(line).expect(1).err, "has the same slot as \"t166\"");
-        }
-        assert_eq!(tenants.parts(), json!([]));
         let both = tenants.run("group suspend g --key acne --key t002").expect(1);
         has(&both.err, "key \"acne\" is in none of 20 sampled records");
-        has(&both.err, "has the same slot as \"t166\"");
-        tenants.run("group suspend g --key acme --key acne").expect(1);
         assert_eq!(tenants.parts(), json!([]));
         tenants.run("group suspend g --key acne --force").expect(0);
-        let forced = tenants.run("group suspend g --key t002 --force").expect(0);
-        has(&forced.err, "\"t166\", which will be suspended with it");
         tenants.run("group suspend g --key t002 --key t166").expect(0);
+        tenants.produce();
         let continued = tenants.run("group continue g --key acne --key t166").expect(0);
-        has(
-            &continued.err,
-            "key \"t166\" stays suspended with another key in its slot",
-        );
+        assert!(!continued.err.contains("stays suspended"), "{}", continued.err);
+        tenants.work_until("the other keys", |tenants| tenants.processed.len() >= 35);
+        assert_eq!(KEYS.map(|key| tenants.count(key)), [5, 10, 10, 10]);
         let suspended =
             json!({"key": "t002", "suspended": true, "stopped": true, "records_per_second": null});
         assert_eq!(tenants.parts(), json!([suspended]));
@@ -414,8 +403,6 @@ fn a_file_sets_limits_on_parts_and_lifts_no_brake_of_an_operator() {
         .run("group limit g --key t001 --records-per-second 4")
         .expect(0);
     let before = tenants.parts();
-    let shared = tenants.run_with("group apply -", &file("\"elastic.brakes.keys\" = \"t002=9\""));
-    has(&shared.expect(1).err, "has the same slot as \"t166\"");
     let suspending = tenants.run_with(
         "group apply -",
         &file("\"elastic.brakes.keys\" = \"a=suspended\""),

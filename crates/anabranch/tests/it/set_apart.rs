@@ -103,15 +103,10 @@ fn a_suspended_key_is_named_and_is_no_stall(at_node: bool) {
     incident.work_until(
         "the neighbour",
         |_| true,
-        |incident| incident.health()["apart"]["keys"][0]["neighbours"][0]["text"] == *neighbour,
+        |incident| incident.processed.len() == BACKLOG + 2 - OF_KEY,
     );
     let explained = incident.run("group explain g").expect(0).text();
-    let name = anabranch_core::key_text::word(neighbour.as_bytes());
-    assert!(!explained.contains('\u{1b}'), "{explained}");
-    has(
-        &explained,
-        &format!("with 21 records. Its slot also has key {name}, which waits with it."),
-    );
+    has(&explained, "Suspended: key \"k7\", with 20 records.\n");
 
     incident
         .run("group config g --unset elastic.brakes.keys")

@@ -8,6 +8,7 @@ use super::Coordinator;
 use crate::config::Values;
 use crate::config::group::RELEASED;
 use crate::cursor::Fault;
+use crate::data_format::OWN_SLOTS;
 use crate::elastic::control::AdminRequest;
 use crate::elastic::enabled::{SplitModes, is_enabled, lasting_exclusion, topics_read};
 use crate::elastic::slot_schemes::slot_scheme;
@@ -16,7 +17,7 @@ use crate::group::model::braked_parts::check_count;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, Part, Topics};
 use crate::meta::order_by;
-use crate::ordering::{OrderSettings, SETTING};
+use crate::ordering::{OWN_SLOTS_MAX, OrderSettings, SETTING};
 
 impl Coordinator {
     /// Returns the partitions that a suspension of a part keeps from all members of a group.
@@ -47,6 +48,13 @@ impl Coordinator {
     ) -> Option<Slot> {
         let scheme = slot_scheme(self.model().view(group), topics, key);
         scheme.ordinary().slot_of_value(value)
+    }
+
+    /// Returns whether so many more keys of a group can get own slots. A brake holds for a key's whole slot otherwise.
+    pub fn has_own_slots_for(&self, topics: &dyn Topics, group: &str, keys: usize) -> bool {
+        let splits = self.model().view(group).split_cursors();
+        let mut tables = splits.filter_map(|(_, split)| split.slot_scheme().own_slots());
+        topics.data_format() >= OWN_SLOTS && tables.all(|own| own.iter().len() + keys <= OWN_SLOTS_MAX)
     }
 
     /// Returns whether a part is suspended, and no member can get or still process its records.

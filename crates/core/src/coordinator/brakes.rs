@@ -47,6 +47,7 @@ impl Coordinator {
                 group.note(Event::new(EventKind::Pause, &text));
                 group.notice(text);
             }
+            elastic.ownership.review_own_slots(group);
             elastic.control.plan_soon(group);
         });
         let is_unchanged = brakes.is_suspended == before.is_suspended

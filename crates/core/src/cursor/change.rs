@@ -4,7 +4,7 @@
 //! changes that a state already has are recognised by their version; those that begin or end a division set the
 //! whole state and are made always. So replaying a whole run over the state that it led to changes nothing.
 
-use anabranch_wire::slot::SlotRule;
+use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::divided::{Chain, ChainState, Divided, Slice, Transit};
 use super::offset::SliceId;
@@ -95,6 +95,13 @@ pub enum Edit {
     SlotsIgnoreKeys,
     /// The same for an ordering key, from data format 8 on.
     SlotsByOrderingKey(OrderingKey),
+    /// A key gets an own slot, or gives it back. Every slice keeps its records. From data format 11 on.
+    OwnSlot {
+        /// The value of the key or ordering key.
+        key: Vec<u8>,
+        /// Its slot; `None` if it shares that of its hash again.
+        slot: Option<Slot>,
+    },
 }
 
 /// What a client said with a commit, beside the position.
@@ -109,11 +116,11 @@ pub struct Note {
 }
 
 impl Edit {
-    /// Returns `false` for the edits of ordinary fetches and commits.
+    /// Returns `false` for the edits of ordinary fetches and commits, and for one that only renames slots.
     pub(super) fn can_change_owners(&self) -> bool {
         match self {
             Self::Advance { opened, .. } => !opened.is_empty(),
-            Self::Ceiling { .. } => false,
+            Self::Ceiling { .. } | Self::OwnSlot { .. } => false,
             _ => true,
         }
     }
@@ -166,6 +173,7 @@ impl Divided {
             Edit::SlotsByOffset => self.scheme = SlotScheme::Rule(SlotRule::ByOffset),
             Edit::SlotsIgnoreKeys => self.scheme = SlotScheme::UNORDERED,
             Edit::SlotsByOrderingKey(key) => self.scheme = SlotScheme::Ordered(key.clone()),
+            Edit::OwnSlot { key, slot } => self.set_own_slot(key, *slot),
             Edit::Grant { member, epoch, slice } => self.grant(member, *epoch, slice),
             Edit::Succeed {
                 chain,

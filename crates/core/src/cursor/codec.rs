@@ -8,7 +8,7 @@ use super::ids::{get_id, get_ids, put_id, put_ids};
 use super::pieces::Pieces;
 use super::{Cursor, Plain};
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::ordering::{SlotScheme, get_key, put_key};
+use crate::ordering::{SlotScheme, get_key, get_slot, put_key};
 use crate::slots::SlotSet;
 
 type Read<T> = Result<T, CodecError>;
@@ -108,6 +108,11 @@ impl CursorChange {
                 e.u8(10);
                 put_key(e, key);
             }
+            Edit::OwnSlot { key, slot } => {
+                e.u8(11);
+                e.bytes(key);
+                e.opt(slot.map(|slot| u64::from(slot.get())), Encoder::uvar);
+            }
         }
     }
 
@@ -149,6 +154,10 @@ impl CursorChange {
             8 => Edit::SlotsByOffset,
             9 => Edit::SlotsIgnoreKeys,
             10 => Edit::SlotsByOrderingKey(get_key(d)?),
+            11 => Edit::OwnSlot {
+                key: d.bytes()?.to_vec(),
+                slot: d.opt(get_slot)?,
+            },
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,

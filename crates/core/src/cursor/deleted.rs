@@ -4,8 +4,9 @@
 //! is deleted, whatever that range held. A slice that was searched beyond the log start has lost nothing, however low
 //! its member's offsets are.
 
+use super::block::Block;
 use super::divided::{Chain, Divided};
-use super::live::{Block, Live};
+use super::live::Live;
 use super::offset::{Position, SliceId};
 use super::read::{ReadPlan, Recall};
 use super::step::Step;

@@ -23,7 +23,7 @@ pub struct Divided {
     pub(super) chains: BTreeMap<SliceId, Chain>,
     /// Slots that nobody has, each with the offset from which it waits.
     pub(super) loose: Pieces,
-    /// Which slot a record is in. Set in the step that splits the cursor, and changed only by a deferral.
+    /// Which slot a record is in. Set in the step that splits the cursor, and changed by a deferral or an own slot.
     pub(super) scheme: SlotScheme,
 }
 

@@ -197,6 +197,10 @@ faults! {
         StoppedBeforeRevoked,
         /// A grant has the slot of a suspended key.
         HeldSlotGranted,
+        /// A key with a brake gets no own slot.
+        NeighbourHeld,
+        /// A key gets or gives back an own slot, although the slots that are joined for that resume at different offsets.
+        UnequalSlotsJoined,
         /// While a key is suspended, a partition without a commit is split at the end of its log.
         SuspendedRecordPassed,
         /// The layout for keys gives loud slots to the keepers.

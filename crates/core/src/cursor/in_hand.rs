@@ -35,14 +35,12 @@ impl Divided {
             })
     }
 
-    /// Returns the last of them that a commit at `to` covers.
-    pub(crate) fn last_in_hand_before(&self, live: &Live, to: Position) -> Option<Record> {
+    /// Returns the slot of the last of them that a commit at `to` covers; several if its slot was divided since.
+    pub(crate) fn last_slots_before(&self, live: &Live, to: Position) -> Option<SlotSet> {
         let (name, _) = self.chain_with(to.slice)?;
         let records = self.positions_in_hand(live, name).zip(self.in_hand(live, name));
-        records
-            .take_while(|(at, _)| *at < to)
-            .last()
-            .map(|(_, record)| record)
+        let (at, record) = records.take_while(|(at, _)| *at < to).last()?;
+        Some(live.slice(name, at.slice)?.doubts.slots_of(record).collect())
     }
 
     /// Whether the record at `offset` is one of those.

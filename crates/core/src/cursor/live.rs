@@ -6,9 +6,11 @@ use std::sync::OnceLock;
 use anabranch_wire::slot::Slot;
 
 use super::barriers::BarrierSpan;
+use super::block::Block;
 use super::divided::{Chain, Divided, Slice};
 use super::fault::{Fault, Planted};
 use super::offset::{Position, SliceId};
+use super::own_slots::Doubts;
 use crate::ids::Offset;
 use crate::limits::HANDED_OUT_RECORDS_MAX;
 use crate::sieve::Sieve;
@@ -62,6 +64,8 @@ pub(super) struct HandedOut {
     pub(super) is_known: bool,
     /// Records in rising order of offset.
     pub(super) records: VecDeque<Record>,
+    /// The other slots that some of them may be in.
+    pub(super) doubts: Doubts,
     pub(super) block: Option<Block>,
     pub(super) barriers: BarrierSpan,
     /// Where a reader has searched in vain last, wherever that was: a slice loses records and never gains any.
@@ -80,45 +84,6 @@ pub struct Record {
     pub offset: Offset,
     /// Its slot.
     pub slot: Slot,
-}
-
-/// Records that are not remembered one by one: any slot may be anywhere below `until`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Block {
-    pub(super) until: Offset,
-    /// A record that was certainly handed out, the last one known.
-    pub(super) certain: Option<Offset>,
-    /// How many records went into it, and the first of them.
-    pub(super) count: u64,
-    pub(super) since: Offset,
-}
-
-impl Block {
-    /// Something below `until` may have been handed out, nothing certainly.
-    pub(super) fn up_to(until: Offset) -> Self {
-        Self {
-            until,
-            certain: None,
-            count: 0,
-            since: until,
-        }
-    }
-
-    /// About how many of its records lie at or after `from`, as if they lay evenly.
-    fn left(&self, from: Offset) -> u64 {
-        let (all, left) = (
-            self.until.saturating_sub(self.since),
-            self.until.saturating_sub(from),
-        );
-        match (u64::try_from(all), u64::try_from(left)) {
-            (_, Err(_) | Ok(0)) | (Err(_) | Ok(0), _) => 0,
-            (Ok(all), Ok(left)) if left < all => {
-                let share = u128::from(self.count) * u128::from(left) / u128::from(all);
-                u64::try_from(share).unwrap_or(self.count)
-            }
-            (Ok(_), Ok(_)) => self.count,
-        }
-    }
 }
 
 impl Live {
@@ -185,7 +150,7 @@ impl Live {
             .undone(from)
             .into_iter()
             .flatten()
-            .filter(|record| slots.contains(record.slot));
+            .filter(|record| found.doubts.may_be_in(**record, &slots));
         // What was searched behind a part that was skipped counts as soon as that part is done.
         let known = found.unsearched(found.known.max(from));
         let beyond = match slice.to {
@@ -290,7 +255,9 @@ impl LiveChain {
                 return SlotSet::all();
             }
             for record in slice.at_or_after(from) {
-                busy.insert(record.slot);
+                for slot in slice.doubts.slots_of(*record) {
+                    busy.insert(slot);
+                }
             }
         }
         busy
@@ -329,6 +296,7 @@ impl LiveChain {
                 slice.block = None;
             }
             slice.barriers.forget_below(sure.offset);
+            slice.doubts.forget_below(sure.offset);
         }
         self.slices.retain(|id, slice| {
             let in_work = *id >= sure.slice && slice.has(Offset::MIN);
@@ -358,6 +326,7 @@ impl HandedOut {
             known: start,
             is_known: true,
             records: VecDeque::new(),
+            doubts: Doubts::default(),
             block: None,
             barriers: BarrierSpan::default(),
             searched: None,
@@ -449,7 +418,7 @@ impl HandedOut {
     }
 
     /// Turns the oldest `count` records into a block.
-    fn make_block(&mut self, count: usize) {
+    pub(super) fn make_block(&mut self, count: usize) {
         let first = self.records.front().map(|record| record.offset);
         if let (Some(first), Some(last)) = (first, self.records.drain(..count).next_back()) {
             let before = self.block.filter(|block| block.count > 0);

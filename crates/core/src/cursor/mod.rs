@@ -44,6 +44,7 @@
 //! | an operator's reset, a member that cannot read slices | [`Step::collapse`] |
 //! | records are deleted | [`Step::save_searched`] before the log start moves. [`Divided::is_overtaken`] makes a Fetch out of range; [`Step::pass_deleted`] when the client has reset its offset |
 //! | an operator defers the backlog; it is drained | `Step::defer`; `Step::end_deferral`. Nobody may hold anything |
+//! | a key gets a brake; it has none and has caught up | `Step::set_own_slot`, at any moment |
 //! | an operator gives up on a record | [`Step::skip`] |
 //! | start of the program | replay; then for each divided cursor [`Live::recover`], [`SliceIds::strays`], and in the background [`Divided::recall_wanted`] and [`Step::recall`]. Until that is done the chains are blind: commits move positions, but nothing settles and nothing is released. A recovery grants, frees and expels nothing |
 //!
@@ -65,10 +66,11 @@
 //! `successor` where a chain's next slice begins · `seek` positions set by applications ·
 //! `last_offset` commits without the + 1 · `transactions` commits with their output ·
 //! `early_ids` ids that return beside a frozen member · `in_hand` what a member has not committed ·
-//! `barriers` records of unknown keys ·
+//! `barriers` records of unknown keys · `block` records that are not listed · `own_slots` a slot for one key ·
 //! `defer` a boundary between backlog and new records · `view` for the planner · `fault` planted faults.
 
 mod barriers;
+mod block;
 mod change;
 mod codec;
 mod commit;
@@ -84,6 +86,7 @@ mod in_hand;
 mod last_offset;
 mod live;
 mod offset;
+mod own_slots;
 mod pieces;
 mod plain;
 mod read;

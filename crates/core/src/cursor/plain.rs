@@ -96,6 +96,12 @@ impl Step<'_> {
             SlotScheme::Rule(SlotRule::IgnoringKeys) => Edit::SlotsIgnoreKeys,
             SlotScheme::Rule(SlotRule::ByBatch | SlotRule::ByOffset) => Edit::SlotsByOffset,
             SlotScheme::Deferred(deferral) => return self.free_all_at(kept, deferral.ordinary().clone()),
+            SlotScheme::Own(own) => {
+                self.free_all_at(kept, own.hashed().clone())?;
+                return own
+                    .iter()
+                    .try_for_each(|(key, slot)| self.set_own_slot(key, Some(slot)));
+            }
         };
         self.make(Edit::Divide { kept });
         self.make(slots);

@@ -177,10 +177,8 @@ impl Step<'_> {
         let kept = records.partition_point(|record| record.offset < end);
         let records = &records[..kept];
         let sieve = self.live.sieve(plan.chain, slice);
-        if !records
-            .iter()
-            .all(|record| sieve.keeps(record.slot, record.offset))
-        {
+        let is_kept = |record: &Record| sieve.keeps(record.slot, record.offset);
+        if !self.has_slots_of(&plan.sieve) || !records.iter().all(is_kept) {
             return Err(Refusal::Stale);
         }
         let raised = self.raised_ceiling(slice.ceiling, slice.to, end);
@@ -197,6 +195,12 @@ impl Step<'_> {
         }
         self.reached(plan.slice, end);
         Ok(Reserved { end })
+    }
+
+    /// Returns whether the slots that a reader has found with a sieve still mean the same keys.
+    fn has_slots_of(&self, sieve: &Sieve) -> bool {
+        self.divided()
+            .is_ok_and(|split| split.scheme.own_slots() == sieve.scheme().own_slots())
     }
 
     /// The ceiling that must be durable before an answer up to `end` leaves; `None` if the present one will do.
@@ -281,6 +285,7 @@ impl Step<'_> {
     /// given, it settles and may move again.
     pub fn recall(&mut self, wanted: &Recall, records: &[Record]) -> Result<(), Refusal> {
         self.held(wanted.chain)?;
+        let has_slots = self.has_slots_of(&wanted.sieve);
         let live = self
             .live
             .chains
@@ -289,6 +294,9 @@ impl Step<'_> {
         let found = live.slices.get_mut(&wanted.slice).ok_or(Refusal::Stale)?;
         if !found.is_known {
             found.recall(records);
+            if !has_slots {
+                found.make_block(found.records.len());
+            }
             live.bound();
             self.settle(wanted.chain);
         }

@@ -1,9 +1,10 @@
 //! Positions that an application sets itself, by a seek or by a commit that goes back.
 
 use super::Plain;
+use super::block::Block;
 use super::change::{Edit, Note};
 use super::divided::{ChainState, Divided};
-use super::live::{Block, Live};
+use super::live::Live;
 use super::offset::{Position, SliceId};
 use super::pieces::Pieces;
 use super::step::{Refusal, Step};

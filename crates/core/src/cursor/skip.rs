@@ -22,8 +22,9 @@ impl Divided {
                     false => slice.start,
                 };
                 let slots = slice.pieces.slots();
-                let mut left = live.slice(name, slice.id)?.undone(from).into_iter().flatten();
-                let record = left.find(|record| slots.contains(record.slot))?;
+                let found = live.slice(name, slice.id)?;
+                let mut left = found.undone(from).into_iter().flatten();
+                let record = left.find(|record| found.doubts.may_be_in(**record, &slots))?;
                 Some(Position {
                     slice: slice.id,
                     offset: record.offset,

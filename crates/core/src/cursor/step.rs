@@ -241,6 +241,7 @@ impl<'a> Step<'a> {
             Edit::Divide { .. }
             | Edit::Ceiling { .. }
             | Edit::Plain { .. }
+            | Edit::OwnSlot { .. }
             | Edit::SlotsByOffset
             | Edit::SlotsIgnoreKeys
             | Edit::SlotsByOrderingKey(_) => {}

@@ -4,12 +4,13 @@ use super::enabled::is_enabled;
 use super::ownership::Ownership;
 use super::{PartitionView, RecordOrder, SignKind};
 use crate::cursor::Fault;
+use crate::data_format::OWN_SLOTS;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
 use crate::ordering::{KeyCheck, SlotScheme};
 
-/// Returns the scheme of a new split.
+/// Returns the scheme of a new split, without its own slots.
 pub(crate) fn declared_scheme(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> SlotScheme {
     if let Some(key) = topics.ordering_key(group.id, topic) {
         return SlotScheme::Ordered(key);
@@ -24,6 +25,9 @@ pub(crate) fn declared_scheme(group: GroupView<'_>, topics: &dyn Topics, topic: 
 pub(crate) fn slot_scheme(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> SlotScheme {
     match group.split_cursor(tp) {
         Some(split) => split.slot_scheme().clone(),
+        None if group.brakes().has_keys() && topics.data_format() >= OWN_SLOTS => {
+            declared_scheme(group, topics, tp.0).with_nearest_slots(group.brakes().keys())
+        }
         None => declared_scheme(group, topics, tp.0),
     }
 }

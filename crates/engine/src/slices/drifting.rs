@@ -136,7 +136,7 @@ impl ScanCache {
         }
         let has_all = |kept: &Excerpt| {
             let offsets = kept.stretch.first..kept.stretch.next_offset();
-            reader.ordinary_slots(offsets).is_subset(&kept.slots)
+            reader.hashed_slots(offsets).is_subset(&kept.slots)
         };
         if let Some(kept) = kept.filter(has_all) {
             return Ok(Some(kept.stretch));
@@ -144,7 +144,7 @@ impl ScanCache {
         let Some(chunk) = chunk else {
             return Ok(None);
         };
-        let slots = reader.ordinary_slots(chunk.first..chunk.next);
+        let slots = reader.hashed_slots(chunk.first..chunk.next);
         let Some(records) = spill.read(&chunk, &slots) else {
             return Ok(None);
         };

@@ -85,4 +85,7 @@ mod framing_test;
 #[path = "tests/keyless.rs"]
 mod keyless_test;
 #[cfg(test)]
+#[path = "tests/own_slots.rs"]
+mod own_slots_test;
+#[cfg(test)]
 mod store_test;

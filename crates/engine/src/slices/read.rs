@@ -4,8 +4,9 @@ use std::ops::ControlFlow;
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::SLICE_ANSWER_BYTES_MAX;
-use anabranch_core::ordering::Barrier;
+use anabranch_core::ordering::{Barrier, SlotScheme};
 use anabranch_core::sieve::Sieve;
+use anabranch_core::slots::SlotSet;
 use anabranch_wire::batch::{Encoding, IndexedBatch, Room, share_batch};
 use anabranch_wire::slot::{Slot, slot_of_batch};
 use bytes::Bytes;
@@ -163,6 +164,8 @@ struct Answer<'a> {
     passed: Option<Barrier>,
     /// Is found out at the first barrier.
     has_all_slots: Option<bool>,
+    /// See [`Sieve::slots_decided_by_value`].
+    decided_by_value: SlotSet,
 }
 
 impl<'a> Answer<'a> {
@@ -179,6 +182,7 @@ impl<'a> Answer<'a> {
             barrier: None,
             passed: None,
             has_all_slots: None,
+            decided_by_value: query.sieve.slots_decided_by_value(),
         }
     }
 
@@ -262,17 +266,23 @@ impl<'a> Answer<'a> {
         let (query, end) = (self.query, self.end);
         let keep = |slot, offset| (offset >= query.from) & (offset < end) & query.sieve.keeps(slot, offset);
         let rule = query.sieve.rule();
-        let selection = match query.sieve.scheme().deferral() {
-            None => index.select_by(rule, &room, keep, &mut self.records),
-            Some(deferral) => {
-                let earlier = self.records.len();
-                let keep_placed = |slot, offset| keep(deferral.place(slot, offset), offset);
-                let selection = index.select_by(rule, &room, keep_placed, &mut self.records);
-                for (offset, slot) in &mut self.records[earlier..] {
-                    *slot = deferral.place(*slot, *offset);
+        let scheme = query.sieve.scheme();
+        let selection = if scheme.deferral().is_none() && scheme.own_slots().is_none() {
+            index.select_by(rule, &room, keep, &mut self.records)
+        } else {
+            let earlier = self.records.len();
+            let keep_placed = |hashed, offset| {
+                if self.decided_by_value.contains(hashed) && offset >= query.from {
+                    keep(place(index, scheme, hashed, offset), offset)
+                } else {
+                    keep(scheme.place(hashed, offset), offset)
                 }
-                selection
+            };
+            let selection = index.select_by(rule, &room, keep_placed, &mut self.records);
+            for (offset, slot) in &mut self.records[earlier..] {
+                *slot = place(index, scheme, *slot, *offset);
             }
+            selection
         };
         self.next = selection.next();
         if selection.records() > 0 {
@@ -315,6 +325,14 @@ impl<'a> Answer<'a> {
         self.records.push((offset, slot));
         self.last_end = batch.header.next_offset();
     }
+}
+
+/// Returns the slot of the record of a batch that the index lists with this slot and offset.
+#[inline]
+pub(super) fn place(index: &IndexedBatch, scheme: &SlotScheme, hashed: Slot, offset: Offset) -> Slot {
+    scheme.place_value(hashed, offset, || {
+        scheme.value_of(&index.records_from(offset).next()?)
+    })
 }
 
 /// The one record that a batch counts as which cannot be read: at its last offset, so that it lies below the end of any

@@ -35,8 +35,16 @@ impl Reader<'_> {
             .collect()
     }
 
-    /// Returns the ordinary slots that its records have in a stretch or chunk with these offsets.
-    pub(super) fn ordinary_slots(&self, offsets: std::ops::Range<Offset>) -> SlotSet {
+    /// Returns the slots by which a stretch or chunk with these offsets lists its records.
+    pub(super) fn hashed_slots(&self, offsets: std::ops::Range<Offset>) -> SlotSet {
+        let ordinary = self.ordinary_slots(offsets);
+        match self.sieve.scheme().own_slots() {
+            Some(own) => own.hashed_slots(&ordinary),
+            None => ordinary,
+        }
+    }
+
+    fn ordinary_slots(&self, offsets: std::ops::Range<Offset>) -> SlotSet {
         let slots = self.slots();
         let Some(deferral) = self.sieve.scheme().deferral() else {
             return slots;

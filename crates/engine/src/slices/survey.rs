@@ -21,7 +21,7 @@ use anabranch_wire::slot::{SLOTS, Slot};
 use bytes::Bytes;
 
 use super::ordered_log::OrderedLog;
-use super::read::unit;
+use super::read::{place, unit};
 use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
 use super::stretch::{Content, Opened};
@@ -204,12 +204,15 @@ pub(super) fn survey_part(
 /// Offset and slot of each record of a batch.
 pub(super) fn records_of(batch: &Opened, scheme: &SlotScheme) -> impl Iterator<Item = (Offset, Slot)> {
     let index = match &batch.content {
-        Content::Records(index) => Some(index.slots(scheme.rule())),
+        Content::Records(index) => {
+            let hashed = index.slots(scheme.rule());
+            Some(hashed.map(move |(offset, slot)| (offset, place(index, scheme, slot, offset))))
+        }
         Content::Control | Content::Unreadable(_) => None,
     };
     let alone = matches!(batch.content, Content::Unreadable(_)).then(|| unit(batch));
-    let all = index.into_iter().flatten().chain(alone);
-    all.map(|(offset, slot)| (offset, scheme.place(slot, offset)))
+    let alone = alone.map(|(offset, slot)| (offset, scheme.place(slot, offset)));
+    index.into_iter().flatten().chain(alone)
 }
 
 fn count(

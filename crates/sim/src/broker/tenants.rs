@@ -218,6 +218,9 @@ impl Process {
     /// Draws a key, mostly one that is loud or fails at times, or a topic or partition that the group subscribes to.
     fn draw_part(&self, group: &str, rng: &mut Rng) -> Option<Part> {
         if rng.percent(65) {
+            if rng.percent(10) {
+                return Some(Part::Key(record::neighbour(rng.below(4)).to_vec()));
+            }
             let keys = if rng.percent(75) { 2 } else { 30 };
             return Some(Part::Key(record::key_of_number(rng.below(keys)).to_vec()));
         }
@@ -378,7 +381,7 @@ fn owned_slots(cursor: Option<&Cursor>, member: &str) -> SlotSet {
 
 fn unprocessed(ctx: &Ctx<'_>, group: &str, tp: Tp, slots: &SlotSet) -> usize {
     let key = (group.to_owned(), tp);
-    let records = ctx.oracle.replay.truth().of(tp).into_iter();
+    let records = ctx.oracle.replay.truth().in_group(&key).into_iter();
     let offsets = records.flat_map(|records| slots.iter().flat_map(|slot| records.of_slot(slot)));
     offsets
         .filter(|offset| !ctx.oracle.delivery.has(&key, **offset))

@@ -13,11 +13,11 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::ids::TopicId;
-use anabranch_wire::slot::Slot;
 use foldhash::HashMap;
 
 use super::boundary::Side;
 use super::commits::Key;
+use super::placement::Strand;
 use super::{Verdict, Violation};
 use crate::sights::Sight;
 
@@ -65,7 +65,7 @@ pub struct Callbacks {
     /// The open tenure of each client, as an index.
     open: HashMap<Key, BTreeMap<usize, usize>>,
     /// In which tenure, and at which step, a record of each slot was last begun on each side.
-    last: HashMap<Key, HashMap<Slot, [Option<Begun>; 2]>>,
+    last: HashMap<Key, HashMap<Strand, [Option<Begun>; 2]>>,
 }
 
 impl Callbacks {
@@ -112,7 +112,7 @@ impl Callbacks {
         &self,
         key: &Key,
         client: usize,
-        (slot, side): (Slot, Side),
+        (slot, side): (Strand, Side),
         is_member: impl Fn(&str) -> bool,
     ) -> Verdict {
         let is_sibling = |(group, tp): &Key| *group == key.0 && tp.1 == key.1.1 && tp.0 != key.1.0;
@@ -126,10 +126,8 @@ impl Callbacks {
         let Some(other) = owners.min_by_key(|other| other.client) else {
             return Ok(());
         };
-        let detail = format!(
-            "{key:?}: client {client} begins slot {}, which {other:?} has in another topic",
-            slot.get()
-        );
+        let detail =
+            format!("{key:?}: client {client} begins {slot:?}, which {other:?} has in another topic");
         Err(Violation::new(JOINED, detail))
     }
 
@@ -141,7 +139,7 @@ impl Callbacks {
         &mut self,
         key: &Key,
         client: usize,
-        (slot, side): (Slot, Side),
+        (slot, side): (Strand, Side),
         step: u64,
         is_member: impl Fn(&str) -> bool,
     ) -> Result<Option<Sight>, Violation> {
@@ -166,7 +164,7 @@ impl Callbacks {
     fn check_move(
         &self,
         key: &Key,
-        slot: Slot,
+        slot: Strand,
         (before, begun): Begun,
         own: usize,
         is_member: impl Fn(&str) -> bool,
@@ -184,8 +182,7 @@ impl Callbacks {
             None => Ok(is_guaranteed.then_some(Sight::MovedWithCallbacks)),
             Some(_) if !is_guaranteed => Ok(Some(Sight::MovedSeamlessly)),
             Some(sentence) => {
-                let slot = slot.get();
-                let detail = format!("{key:?}: slot {slot} goes from {old:?}, at step {begun}, to {new:?}");
+                let detail = format!("{key:?}: {slot:?} goes from {old:?}, at step {begun}, to {new:?}");
                 Err(Violation::new(sentence, detail))
             }
         }
@@ -194,6 +191,8 @@ impl Callbacks {
 
 #[cfg(test)]
 mod tests {
+    use anabranch_wire::slot::Slot;
+
     use super::*;
     use crate::message::Tp;
 
@@ -213,7 +212,13 @@ mod tests {
         client: usize,
         step: u64,
     ) -> Result<Option<Sight>, &'static str> {
-        let verdict = oracle.begins(key, client, (Slot::new(7).unwrap(), Side::Both), step, |_| true);
+        let verdict = oracle.begins(
+            key,
+            client,
+            (Strand::of(1, Slot::new(7).unwrap()), Side::Both),
+            step,
+            |_| true,
+        );
         verdict.map_err(|violation| violation.invariant)
     }
 
@@ -245,7 +250,12 @@ mod tests {
         let (key, mut oracle) = shared("seamless");
         let sibling = (key.0.clone(), (TopicId([1; 16]), key.1.1));
         let check = |oracle: &Callbacks, client| {
-            oracle.check_join(&sibling, client, (Slot::new(7).unwrap(), Side::Both), |_| true)
+            oracle.check_join(
+                &sibling,
+                client,
+                (Strand::of(1, Slot::new(7).unwrap()), Side::Both),
+                |_| true,
+            )
         };
         check(&oracle, 1).unwrap();
         assert!(check(&oracle, 2).is_err());

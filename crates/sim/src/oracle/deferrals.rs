@@ -14,6 +14,7 @@ use anabranch_core::slots::SlotSet;
 use super::boundary::{Boundary, Side};
 use super::commits::Key;
 use super::exemptions::Exemption;
+use super::placement::Placement;
 use super::progress::Facts;
 use super::{Oracles, Verdict, Violation};
 use crate::message::Tp;
@@ -414,11 +415,11 @@ fn resume(cursor: &Cursor) -> Pieces {
 
 /// Checks that a split cursor which replaces another has the same records left. `facts` has the ordinary slots.
 pub(super) fn check_unchanged(key: &Key, before: &Cursor, after: &Cursor, facts: &Facts<'_>) -> Verdict {
-    let places = [before, after].map(|cursor| (Boundary::of(cursor), resume(cursor)));
-    for (offset, slot) in facts.records.range(facts.start, i64::MAX) {
-        let [was_left, is_left] = places.each_ref().map(|(boundary, resume)| {
-            resume.from_of(Boundary::slot(boundary.as_ref(), slot, offset)) <= Some(offset)
-        });
+    let places = [before, after].map(|cursor| (Placement::of(cursor), resume(cursor)));
+    for (offset, id, slot) in facts.records.all().filter(|(offset, ..)| *offset >= facts.start) {
+        let [was_left, is_left] = places
+            .each_ref()
+            .map(|(placement, resume)| resume.from_of(placement.slot(id, slot, offset)) <= Some(offset));
         if was_left != is_left {
             let fate = if is_left { "comes again" } else { "is passed over" };
             let detail = format!("{key:?}: the record at {offset}, of slot {}, {fate}", slot.get());

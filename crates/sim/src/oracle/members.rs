@@ -2,11 +2,11 @@
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_wire::batch::BatchHeader;
-use anabranch_wire::slot::Slot;
 
 use super::boundary::Side;
 use super::commits::Key;
 use super::exemptions::Exemption;
+use super::placement::Strand;
 use super::{
     Oracles, Verdict, Violation, log_offset, outside, progress, slice_of, slices, truth, watch, work,
 };
@@ -109,7 +109,7 @@ impl Oracles {
         let replay = &self.replay;
         let is_member = |member: &str| replay.is_member(worker.group, member);
         let records = replay.truth().of(tp);
-        let verdict = match records.and_then(|records| Some((records, records.at(at)?.1))) {
+        let verdict = match records.and_then(|records| Some((records, records.strand(at)?))) {
             Some((records, slot)) => self.work.begins(
                 worker,
                 &key,
@@ -153,8 +153,8 @@ impl Oracles {
                 Err(_) if self.slices.may_be_out_of_ids(tp) => self.exemptions.note(Exemption::FallForIds),
                 Err(violation) => self.judge(Err(violation.about(&key))),
             }
-            if let Some((_, slot)) = slot {
-                let verdict = self.check_owner(worker, &key, (slot, side), offset);
+            if let Some((id, slot)) = slot {
+                let verdict = self.check_owner(worker, &key, (Strand::of(id, slot), side), offset);
                 self.judge(verdict.map_err(|violation| violation.about(&key)));
             }
         } else if self.removals.has_outlasted_rebalance(worker) {
@@ -169,7 +169,7 @@ impl Oracles {
         &mut self,
         worker: &work::Worker<'_>,
         key: &Key,
-        (slot, side): (Slot, Side),
+        (slot, side): (Strand, Side),
         offset: i64,
     ) -> Verdict {
         let replay = &self.replay;

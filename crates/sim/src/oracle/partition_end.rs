@@ -54,9 +54,11 @@ impl Oracles {
         };
         let from = self.reach.beside(got.tp, id);
         let from = from.max(watch::start_of(node, &self.log_start, got.tp));
-        let records = self.replay.truth().of(got.tp).filter(|_| from < end);
-        let mut unseen = records.into_iter().flat_map(|records| records.range(from, end));
-        match unseen.find(|(offset, slot)| !self.slices.has(got.tp, id, *slot, *offset)) {
+        let Some(records) = self.replay.truth().of(got.tp).filter(|_| from < end) else {
+            return Ok(());
+        };
+        let mut unseen = records.range(from, end);
+        match unseen.find(|(offset, _)| !self.slices.has(got.tp, id, records, *offset)) {
             None => Ok(()),
             Some((offset, _)) => {
                 let detail = format!(

@@ -29,7 +29,7 @@ impl Oracles {
         };
         let slice = slice_of(from);
         let is_read =
-            |(at, slot): &(i64, Slot)| slice.is_none_or(|slice| self.slices.has(tp, slice, *slot, *at));
+            |(at, _): &(i64, Slot)| slice.is_none_or(|slice| self.slices.has(tp, slice, records, *at));
         let passed: Vec<i64> = records
             .range(log_offset(from), log_offset(upto))
             .filter(is_read)

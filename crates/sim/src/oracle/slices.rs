@@ -8,11 +8,11 @@ use anabranch_core::cursor::{
 };
 use anabranch_core::group::Coordinator;
 use anabranch_wire::batch::BatchHeader;
-use anabranch_wire::slot::Slot;
 use bytes::Bytes;
 
-use super::boundary::{Boundary, Side};
+use super::boundary::Side;
 use super::commits::Key;
+use super::placement::Placement;
 use super::rested::Rested;
 use super::truth::{Barrier, Records};
 use super::{Verdict, Violation};
@@ -58,8 +58,8 @@ struct Meaning {
     group: String,
     member: String,
     pieces: Pieces,
-    /// The boundary under which it was granted.
-    boundary: Option<Boundary>,
+    /// What its slots meant when it was granted. Its records stay the same when that changes.
+    placement: Placement,
     /// Of the chain.
     name: SliceId,
     /// The step at which it was durable.
@@ -67,10 +67,13 @@ struct Meaning {
 }
 
 impl Meaning {
-    /// Returns whether the slice has the record at `offset`, whose ordinary slot is `slot`.
-    fn has(&self, slot: Slot, offset: i64) -> bool {
-        let slot = Boundary::slot(self.boundary.as_ref(), slot, offset);
-        self.pieces.from_of(slot).is_some_and(|from| from <= offset)
+    /// Returns whether the slice has the record at `offset` of a partition.
+    fn has(&self, records: &Records, offset: i64) -> bool {
+        let slot = records
+            .at(offset)
+            .map(|(id, hashed)| self.placement.slot(id, hashed, offset));
+        slot.and_then(|slot| self.pieces.from_of(slot))
+            .is_some_and(|from| from <= offset)
     }
 }
 
@@ -93,18 +96,12 @@ fn wrong(sentence: &'static str, detail: String) -> Verdict {
 }
 
 impl Slices {
-    /// Edits of a divided cursor are durable. It has `boundary` after them.
-    pub fn edited(
-        &mut self,
-        key: &Key,
-        edits: &[CursorChange],
-        boundary: Option<&Boundary>,
-        step: u64,
-    ) -> Verdict {
+    /// Edits of a divided cursor are durable. It has `placement` after them.
+    pub fn edited(&mut self, key: &Key, edits: &[CursorChange], placement: &Placement, step: u64) -> Verdict {
         for change in edits {
             match &change.edit {
                 Edit::Grant { member, slice, .. } => {
-                    self.name(key, slice.id, (member, &slice.pieces, slice.id), boundary, step)?;
+                    self.name(key, slice.id, (member, &slice.pieces, slice.id), placement, step)?;
                     self.moved((key.1, slice.id), step, (slice.id, slice.start));
                 }
                 Edit::Advance {
@@ -120,7 +117,7 @@ impl Slices {
                         let detail = format!("{key:?}: slice {} comes after {newest:?}", slice.id.get());
                         return wrong(SENTENCE, detail);
                     }
-                    self.name(key, slice.id, (&member, &slice.pieces, *chain), boundary, step)?;
+                    self.name(key, slice.id, (&member, &slice.pieces, *chain), placement, step)?;
                 }
                 _ => {}
             }
@@ -138,14 +135,14 @@ impl Slices {
         key: &Key,
         id: SliceId,
         (member, pieces, name): (&str, &Pieces, SliceId),
-        boundary: Option<&Boundary>,
+        placement: &Placement,
         step: u64,
     ) -> Verdict {
         let meaning = Meaning {
             group: key.0.clone(),
             member: member.to_owned(),
             pieces: pieces.clone(),
-            boundary: boundary.cloned(),
+            placement: placement.clone(),
             name,
             step,
         };
@@ -199,16 +196,16 @@ impl Slices {
         Ok(meaning)
     }
 
-    /// Returns whether a record is in a slice. `slot` is its ordinary slot.
-    pub fn has(&self, tp: Tp, id: SliceId, slot: Slot, offset: i64) -> bool {
+    /// Returns whether one of a partition's records is in a slice.
+    pub fn has(&self, tp: Tp, id: SliceId, records: &Records, offset: i64) -> bool {
         let meaning = self.meanings.get(&(tp, id));
-        meaning.is_some_and(|meaning| meaning.has(slot, offset))
+        meaning.is_some_and(|meaning| meaning.has(records, offset))
     }
 
     /// Returns the side of a record, given the offset at which a member has got it.
     pub(super) fn side(&self, tp: Tp, offset: i64) -> Side {
         let meaning = super::slice_of(offset).and_then(|id| self.meanings.get(&(tp, id)));
-        let boundary = meaning.and_then(|meaning| meaning.boundary.as_ref());
+        let boundary = meaning.and_then(|meaning| meaning.placement.boundary.as_ref());
         Side::of(boundary, super::log_offset(offset))
     }
 
@@ -260,7 +257,7 @@ impl Slices {
             let Some((there, slot)) = records.at(at) else {
                 return Err(of(format!("a record at {at}, where nothing is durable")));
             };
-            let mut is_its = meaning.has(slot, at);
+            let mut is_its = meaning.has(records, at);
             if !is_its
                 && records.barriers().get(&at) == Some(&Barrier::Unopened)
                 && meaning.pieces.slots().is_all()

@@ -46,9 +46,13 @@ fn answer(id: u32, batch: &Bytes) -> Got {
 fn an_id_means_one_thing_for_ever_and_grows_along_a_chain() {
     let (key, mut oracle) = (("g".to_owned(), Tp::default()), Slices::default());
     let all = SlotSet::all();
-    oracle.edited(&key, &[granted(5, &all)], None, 1).unwrap();
+    oracle
+        .edited(&key, &[granted(5, &all)], &Placement::default(), 1)
+        .unwrap();
     assert!(
-        oracle.edited(&key, &[granted(5, &all)], None, 2).is_err(),
+        oracle
+            .edited(&key, &[granted(5, &all)], &Placement::default(), 2)
+            .is_err(),
         "twice"
     );
     let next = |id| CursorChange {
@@ -60,15 +64,18 @@ fn an_id_means_one_thing_for_ever_and_grows_along_a_chain() {
             transit: Pieces::new(),
         },
     };
-    oracle.edited(&key, &[next(7)], None, 3).unwrap();
-    assert!(oracle.edited(&key, &[next(6)], None, 4).is_err(), "smaller");
+    oracle.edited(&key, &[next(7)], &Placement::default(), 3).unwrap();
+    assert!(
+        oracle.edited(&key, &[next(6)], &Placement::default(), 4).is_err(),
+        "smaller"
+    );
 }
 
 #[test]
 fn a_position_that_was_passed_before_it_was_asked_for_is_not_told() {
     let (key, mut oracle) = (("g".to_owned(), Tp::default()), Slices::default());
     oracle
-        .edited(&key, &[granted(5, &SlotSet::all())], None, 10)
+        .edited(&key, &[granted(5, &SlotSet::all())], &Placement::default(), 10)
         .unwrap();
     let id = SliceId::new(5).unwrap();
     let advanced = |pos| CursorChange {
@@ -82,8 +89,12 @@ fn a_position_that_was_passed_before_it_was_asked_for_is_not_told() {
             note: None,
         },
     };
-    oracle.edited(&key, &[advanced(4)], None, 20).unwrap();
-    oracle.edited(&key, &[advanced(9)], None, 30).unwrap();
+    oracle
+        .edited(&key, &[advanced(4)], &Placement::default(), 20)
+        .unwrap();
+    oracle
+        .edited(&key, &[advanced(9)], &Placement::default(), 30)
+        .unwrap();
     let groups = Coordinator::default();
     let reader = Reader {
         who: "a member",
@@ -112,9 +123,13 @@ fn what_is_read_must_be_the_slices_own_and_its_id_durable() {
     truth.add(key.1, 0, &[1]);
     let records = truth.of(key.1).unwrap();
     let own: SlotSet = std::iter::once(records.at(0).unwrap().1).collect();
-    oracle.edited(&key, &[granted(5, &own)], None, 1).unwrap();
+    oracle
+        .edited(&key, &[granted(5, &own)], &Placement::default(), 1)
+        .unwrap();
     let others = SlotSet::all().difference(&own);
-    oracle.edited(&key, &[granted(6, &others)], None, 1).unwrap();
+    oracle
+        .edited(&key, &[granted(6, &others)], &Placement::default(), 1)
+        .unwrap();
     let reader = |member| Reader {
         who: "a member",
         group: "g",

@@ -66,6 +66,9 @@ pub fn edit(edit: &Edit) -> String {
         Edit::SlotsByOffset => "records without a key get their slots by offset".to_owned(),
         Edit::SlotsByOrderingKey(key) => format!("records get their slots by {key}"),
         Edit::SlotsIgnoreKeys => "all records get their slots by offset".to_owned(),
+        Edit::OwnSlot { key, slot } => {
+            format!("{} has the own slot {slot:?}", String::from_utf8_lossy(key))
+        }
         Edit::Grant { member, slice, epoch } => {
             format!("{member} is granted {} in epoch {epoch}", words(slice))
         }

@@ -231,27 +231,19 @@ impl Oracles {
     }
 
     /// Returns the offsets of the unprocessed records from `start` to `end` that no suspension holds up.
-    /// A suspended key holds up its slot, and all records from a barrier on.
+    /// A suspended key holds up its own records, and all records from a barrier on.
     pub fn unsuspended(&self, key: &Key, start: i64, end: i64) -> Vec<i64> {
         let Some(records) = self.replay.truth().of(key.1) else {
             return Vec::new();
         };
-        let parts = self.tenants.stopped.get(&key.0).into_iter().flatten();
-        let keys = parts.filter_map(|part| match part {
-            Part::Key(key) => Some(record::slot_of_ordering_key(self.ledger.base, key)),
-            Part::Topic(_) | Part::Partition(..) => None,
-        });
-        let held = BTreeSet::from_iter(keys);
         let barrier = records
             .barriers()
             .range(start..)
             .next()
-            .filter(|_| !held.is_empty());
+            .filter(|_| self.tenants.has_stopped_key(&key.0));
         let end = barrier.map_or(end, |(offset, _)| end.min(*offset));
-        let waiting = records.range(start, end).filter(|(offset, slot)| {
-            !self.delivery.has(key, *offset)
-                && !held.contains(slot)
-                && self.stopped_part(key, *offset).is_none()
+        let waiting = records.range(start, end).filter(|(offset, _)| {
+            !self.delivery.has(key, *offset) && self.stopped_part(key, *offset).is_none()
         });
         waiting.map(|(offset, _)| offset).collect()
     }

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, records};
-use anabranch_wire::slot::Slot;
 use bytes::Bytes;
 
 use super::commits::Key;
+use super::placement::Strand;
 use super::{Verdict, Violation};
 
 /// The topic that transactions write to.
@@ -31,7 +31,7 @@ pub struct Output {
     /// Its key.
     pub key: u8,
     /// The record that it is made from: group and partition, log offset and slot.
-    pub input: Option<(Key, i64, Slot)>,
+    pub input: Option<(Key, i64, Strand)>,
 }
 
 /// The number of a transaction, and the index of an output in it.
@@ -78,7 +78,7 @@ pub struct Transactions {
     /// The input records whose output is committed.
     done: BTreeMap<Key, BTreeSet<i64>>,
     /// The offsets of the input and of the output that were committed last in each slot.
-    last: BTreeMap<(Key, Slot), (i64, i64)>,
+    last: BTreeMap<(Key, Strand), (i64, i64)>,
     /// Whether the topic is compacted.
     pub is_compacted: bool,
 }
@@ -281,6 +281,8 @@ fn filter(read: &StableRead) -> Result<(BTreeMap<i64, OutputId>, i64), Violation
 mod tests {
     use anabranch_wire::batch::{BatchBuilder, end_marker};
 
+    use anabranch_wire::slot::Slot;
+
     use super::*;
     use crate::message::Tp;
 
@@ -293,7 +295,7 @@ mod tests {
         let output = |(partition, input): (i32, &i64)| Output {
             partition,
             key: 0,
-            input: Some((key(), *input, Slot::new(partition as u16).unwrap())),
+            input: Some((key(), *input, Strand::of(1, Slot::new(partition as u16).unwrap()))),
         };
         let number = oracle.begin((0..).zip(inputs).map(output).collect());
         let batch = |index: u32| {

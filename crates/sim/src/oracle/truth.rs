@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use anabranch_wire::slot::{Slot, SlotRule};
 use foldhash::HashMap;
 
-use super::boundary::Boundary;
 use super::by_offset::ByOffset;
 use super::commits::Key;
+use super::placement::{Placement, Strand};
 use crate::message::Tp;
 use crate::record::{self, RecordId};
 
@@ -32,8 +32,8 @@ pub struct Records {
 #[derive(Debug, Default)]
 pub struct Truth {
     logs: HashMap<Tp, Records>,
-    /// The partitions that have a boundary in a group, each with the slots that its records have there.
-    deferred: HashMap<Key, (Boundary, Records)>,
+    /// The partitions that have own slots or a boundary in a group, each with the slots that its records have there.
+    placed: HashMap<Key, (Placement, Records)>,
     /// The run has `elastic.order=none`.
     pub ignores_keys: bool,
 }
@@ -48,6 +48,17 @@ impl Records {
     pub fn range(&self, from: i64, upto: i64) -> impl Iterator<Item = (i64, Slot)> + '_ {
         let range = self.by_offset.range(from, upto);
         range.map(|(offset, (_, slot))| (offset, slot))
+    }
+
+    /// Iterates over the offset, number and slot of each record.
+    pub fn all(&self) -> impl Iterator<Item = (i64, RecordId, Slot)> + '_ {
+        let all = self.by_offset.range(0, i64::MAX);
+        all.map(|(offset, (id, slot))| (offset, id, slot))
+    }
+
+    /// Returns the strand of the record at an offset. The slots must be those of the hash.
+    pub fn strand(&self, offset: i64) -> Option<Strand> {
+        self.at(offset).map(|(id, slot)| Strand::of(id, slot))
     }
 
     fn add(&mut self, offset: i64, id: RecordId, slot: Slot) {
@@ -87,8 +98,8 @@ impl Truth {
             } else if record::has_barriers(*id) && record::key(*id).is_none() {
                 log.barriers.insert(offset, Barrier::Keyless);
             }
-            for (_, (boundary, records)) in self.deferred.iter_mut().filter(|(key, _)| key.1 == tp) {
-                records.add(offset, *id, Boundary::slot(Some(boundary), slot, offset));
+            for (_, (placement, records)) in self.placed.iter_mut().filter(|(key, _)| key.1 == tp) {
+                records.add(offset, *id, placement.slot(*id, slot, offset));
             }
         }
     }
@@ -99,34 +110,29 @@ impl Truth {
         barriers.any(|barrier| *barrier == Barrier::Unopened)
     }
 
-    /// Notes the durable boundary of a group's partition, or that it has none.
-    pub(super) fn set_boundary(&mut self, key: &Key, boundary: Option<Boundary>) {
-        let Some(boundary) = boundary else {
-            self.deferred.remove(key);
+    /// Notes the durable own slots and boundary of a group's partition.
+    pub(super) fn set_placement(&mut self, key: &Key, placement: Placement) {
+        if placement == Placement::default() {
+            self.placed.remove(key);
             return;
-        };
-        if self
-            .deferred
-            .get(key)
-            .is_some_and(|(known, _)| *known == boundary)
-        {
+        }
+        if self.placed.get(key).is_some_and(|(known, _)| *known == placement) {
             return;
         }
         let mut records = Records::default();
-        let ordinary = self.of(key.1).into_iter();
-        for (offset, (id, slot)) in ordinary.flat_map(|log| log.by_offset.range(0, i64::MAX)) {
-            records.add(offset, id, Boundary::slot(Some(&boundary), slot, offset));
+        for (offset, id, slot) in self.of(key.1).into_iter().flat_map(Records::all) {
+            records.add(offset, id, placement.slot(id, slot, offset));
         }
-        self.deferred.insert(key.clone(), (boundary, records));
+        self.placed.insert(key.clone(), (placement, records));
     }
 
     /// Returns a partition's records with the slots that they have in a group's durable cursor.
     pub fn in_group(&self, key: &Key) -> Option<&Records> {
-        let deferred = self.deferred.get(key);
-        deferred.map(|(_, records)| records).or_else(|| self.of(key.1))
+        let placed = self.placed.get(key);
+        placed.map(|(_, records)| records).or_else(|| self.of(key.1))
     }
 
-    /// Returns a partition's records with their ordinary slots.
+    /// Returns a partition's records with the slots of their hashes.
     pub fn of(&self, tp: Tp) -> Option<&Records> {
         self.logs.get(&tp)
     }

@@ -7,7 +7,6 @@ use anabranch_core::group::GroupChange;
 use anabranch_core::node::Node;
 
 use super::batches::Batches;
-use super::boundary::Boundary;
 use super::callbacks::Callbacks;
 use super::chains::Chains;
 use super::commits::{Commits, FORWARD, Key};
@@ -21,6 +20,7 @@ use super::log_start::LogStart;
 use super::marks::Marks;
 use super::metadata::Metadata;
 use super::outside::Outside;
+use super::placement::Placement;
 use super::progress::{Causes, Facts, Progress};
 use super::queues::Queues;
 use super::removals::Removals;
@@ -196,7 +196,7 @@ impl Watch<'_> {
                 let verdict = self.edited(node, truth, &key, changes);
                 if let Some(cursor) = node.groups().cursor_of(group, key.1) {
                     self.deferrals.stored(&key, cursor, self.step, false);
-                    truth.set_boundary(&key, Boundary::of(cursor));
+                    truth.set_placement(&key, Placement::of(cursor));
                 }
                 verdict.map_err(|violation| violation.about(&key))
             }
@@ -205,7 +205,7 @@ impl Watch<'_> {
                     let key = (group.clone(), (*topic, *partition));
                     let offset = cursor.outside_view(None).offset;
                     self.deferrals.stored(&key, cursor, self.step, true);
-                    truth.set_boundary(&key, Boundary::of(cursor));
+                    truth.set_placement(&key, Placement::of(cursor));
                     if let Cursor::Divided(split) = cursor {
                         self.story.add(self.step, Some(&key), || story::replaced(split));
                         slots::check(&key, split)?;
@@ -310,13 +310,12 @@ impl Watch<'_> {
                 self.sights.push(Sight::ChainOfMany);
             }
         }
-        let named = self
-            .slices
-            .edited(key, edits, Boundary::of(cursor).as_ref(), self.step);
+        let named = self.slices.edited(key, edits, &Placement::of(cursor), self.step);
         // A node that drops a topic which Kafka has deleted may crash after its ids, and the next one may use them again.
         if !self.deleted_in_kafka.contains_key(&key.1.0) {
             named?;
         }
+        self.own_slots_edited(truth, key, edits, cursor)?;
         let none = Records::default();
         let facts = Facts {
             records: truth.in_group(key).unwrap_or(&none),

@@ -3,16 +3,16 @@
 //! Only members count, in the durable sense: whoever was expelled may not know it yet, works on for nothing, and is the
 //! exception that invariant 3 names. A record that was begun before may be begun again, by anybody.
 //!
-//! Slots are the ordinary ones here. In a slice that was granted under a boundary, all this holds for each side by itself.
+//! A slot is a [`Strand`] here. In a slice that was granted under a boundary, all this holds for each side by itself.
 
 use std::collections::BTreeMap;
 
-use anabranch_wire::slot::Slot;
 use foldhash::HashMap;
 
 use super::Violation;
 use super::boundary::Side;
 use super::commits::Key;
+use super::placement::Strand;
 use super::progress::Facts;
 
 /// The sentence about order.
@@ -38,8 +38,8 @@ pub struct Worker<'a> {
 pub struct Delivered {
     /// Its log offset.
     pub offset: i64,
-    /// Its ordinary slot.
-    pub slot: Slot,
+    /// The records that it keeps its order with.
+    pub slot: Strand,
     /// The step from which on the slice was there in which the member got it, if it got it in one.
     pub since: Option<u64>,
     /// Its side of that slice's boundary.
@@ -49,7 +49,7 @@ pub struct Delivered {
 #[derive(Clone, Debug)]
 struct InHand {
     key: Key,
-    slot: Slot,
+    slot: Strand,
     side: Side,
     offset: i64,
     member: String,
@@ -70,7 +70,7 @@ struct Way {
 pub struct Works {
     /// By client: one record at a time.
     in_hand: BTreeMap<usize, InHand>,
-    ways: HashMap<Key, HashMap<Slot, Way>>,
+    ways: HashMap<Key, HashMap<Strand, Way>>,
     /// Whether records without a key keep their order with all others.
     pub(super) orders_missing_keys: bool,
     /// The offsets of barriers that a member has sought past.
@@ -103,9 +103,8 @@ impl Works {
         }
         let wrong = |sentence, what: &str| {
             let detail = format!(
-                "{key:?}: client {} begins the record at {offset}, of slot {}, {what}",
-                worker.client,
-                slot.get()
+                "{key:?}: client {} begins the record at {offset}, of {slot:?}, {what}",
+                worker.client
             );
             Err(Violation::new(sentence, detail))
         };
@@ -143,9 +142,12 @@ impl Works {
             }
         }
         let mut overtakes = false;
-        let unchecked = facts.records.of_slot(slot).iter().skip(way.passed);
+        let unchecked = facts.records.of_slot(slot.slot).iter().skip(way.passed);
         for earlier in unchecked.take_while(|earlier| **earlier < offset) {
-            if *earlier < facts.start || facts.delivery.has(key, *earlier) {
+            if *earlier < facts.start
+                || facts.delivery.has(key, *earlier)
+                || facts.records.strand(*earlier) != Some(slot)
+            {
                 way.passed += usize::from(!overtakes);
             } else if matches!(side, Side::New(boundary) if *earlier < boundary) {
                 overtakes = true;
@@ -195,7 +197,7 @@ mod tests {
             delivery: &delivery,
             start: 0,
         };
-        let slot = records.at(0).unwrap().1;
+        let slot = records.strand(0).unwrap();
         let at = |offset| Delivered {
             offset,
             slot,
@@ -234,7 +236,7 @@ mod tests {
             delivery: &Delivery::default(),
             start: 0,
         };
-        let slot = facts.records.at(0).unwrap().1;
+        let slot = facts.records.strand(0).unwrap();
         let check = |records: &[(i64, Side)]| {
             let mut works = Works::default();
             records
@@ -271,7 +273,7 @@ mod tests {
         truth.add(key.1, 0, &[1, 1]);
         delivery.processed(&key, 0, 2);
         let records = truth.of(key.1).unwrap();
-        let slot = records.at(0).unwrap().1;
+        let slot = records.strand(0).unwrap();
         let facts = Facts {
             records,
             delivery: &delivery,

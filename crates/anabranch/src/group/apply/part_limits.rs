@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_advice::survey::SurveyedRecord;
 use anabranch_core::config::Values;
+use anabranch_core::data_format::OWN_SLOTS;
 use anabranch_core::group::{Brakes, FileLimits, Part, PartBrake};
 use anabranch_core::key_text;
 use anabranch_ordering::{OrderingKey, slot_of};
@@ -99,7 +100,8 @@ fn braked_keys(url: &AdminUrl, group: &str) -> BTreeMap<Part, PartBrake> {
 }
 
 /// Returns a problem for each key that gets its first limit, and has the same slot as another in a sample of the group's
-/// records. The broker's own sample cannot serve: the file may change the ordering key.
+/// records. The broker's own sample cannot serve: the file may change the ordering key. From data format 11 on the key gets
+/// an own slot, and nothing is sampled.
 pub(super) fn check_neighbours(
     admin: &Admin,
     connection: &Connection,
@@ -110,6 +112,13 @@ pub(super) fn check_neighbours(
         return Ok(Vec::new());
     };
     let listed = keys_in(&entry.settings);
+    if listed.is_empty()
+        || admin
+            .instance()?
+            .is_some_and(|broker| broker.data_format.current >= OWN_SLOTS)
+    {
+        return Ok(Vec::new());
+    }
     let mut present = keys_in(&group.present.limits.holding);
     if group.present.limits.has_operators_keys && listed.keys().any(|key| !present.contains_key(key)) {
         present.extend(braked_keys(url, group.group));
@@ -165,7 +174,7 @@ pub(super) fn check_neighbours(
     problems.extend(neighbours.into_iter().map(|(key, others)| {
         let named = Vec::from_iter(others.into_iter().take(NAMED_MAX)).join(", ");
         group.problem(&format!(
-            "key {} has the same slot as {named}, which would be limited with it; {remedy}",
+            "key {} has the same slot as {named}, which would be limited with it until `anabranch cluster finalize`; {remedy}",
             key_text::quoted(key)
         ))
     }));

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::fixture::Fixture;
 use super::stored_data::assert_splits_go_on;
+use crate::support::finish;
 
 const GROUPS: [(&str, &str); 2] = [("billing", "jobs"), ("mailing", "jobs")];
 
@@ -38,4 +39,32 @@ fn a_continued_key_gets_exactly_its_records() {
     }
     drop(server);
     assert_splits_go_on(&fixture, GROUPS);
+}
+
+#[test]
+fn a_key_with_a_neighbour_is_rejected_until_the_upgrade_is_finalized() {
+    let fixture = unpack();
+    let server = fixture.serve();
+    let run = |line: &str, input: &str| finish(server.program().args(line.split(' ')), input.as_bytes());
+    // These have the same slot.
+    let records = ["t002", "t166"].map(|tenant| json!({"value": "a job", "headers": {"tenant": tenant}}));
+    run(
+        "produce jobs --input json",
+        &format!("{}\n{}\n", records[0], records[1]),
+    )
+    .expect(0);
+    let file = "[groups.mailing]\n'elastic.mode' = 'slices'\n'elastic.order' = 'key'\n\
+                'elastic.order.by' = 'header:tenant'\n'elastic.brakes.keys' = 't002=9'";
+    // A suspension would wait for the stored members.
+    let limit = "group limit billing --key t002 --records-per-second 9";
+    let commands = [(limit, ""), ("group apply -", file)];
+    for (line, input) in commands {
+        let error = run(line, input).expect(1).err;
+        assert!(error.contains("has the same slot as \"t166\""), "{error}");
+        assert!(error.contains("until `anabranch cluster finalize`"), "{error}");
+    }
+    server.run("cluster finalize").expect(0);
+    for (line, input) in commands {
+        run(line, input).expect(0);
+    }
 }

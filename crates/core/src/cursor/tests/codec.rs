@@ -1,5 +1,6 @@
 //! Cursors and changes as bytes; replays; the rows of the format page.
 
+use anabranch_wire::slot::Slot;
 use proptest::prelude::*;
 
 use super::bench::*;
@@ -181,6 +182,10 @@ fn change() -> impl Strategy<Value = CursorChange> {
         plain().prop_map(|plain| Edit::Plain { plain }),
         Just(Edit::SlotsByOffset),
         Just(Edit::SlotsIgnoreKeys),
+        (any::<Vec<u8>>(), 0..5_000u16).prop_map(|(key, number)| Edit::OwnSlot {
+            key,
+            slot: Slot::new(number),
+        }),
     ];
     (any::<u64>(), edit).prop_map(|(version, edit)| CursorChange { version, edit })
 }

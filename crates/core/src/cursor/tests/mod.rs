@@ -7,6 +7,7 @@ mod defer;
 mod expiry;
 mod explore;
 mod moves;
+mod own_slots;
 mod reads;
 mod regressions;
 mod slot_rule;

@@ -139,7 +139,7 @@ impl Delivery {
             self.last_offsets
                 .committing((group.id, tp), cursor, (member_id, to));
         }
-        let last = cursor.and_then(|(split, live)| split.last_in_hand_before(live, to));
+        let last = cursor.and_then(|(split, live)| split.last_slots_before(live, to));
         let result = ownership.edit_cursor(group, tp, |edit| match is_transactional {
             true => edit.commit_transaction(member_id, epoch, slice, offset, note),
             false => edit.commit(member_id, epoch, slice, offset, note),

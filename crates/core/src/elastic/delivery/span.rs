@@ -91,20 +91,30 @@ impl Span {
         if let Some(sieve) = sieve.filter(|sieve| !self.records.is_empty() && has_slots(sieve)) {
             let mut ahead = self.records[self.records.partition_point(|one| one.offset < from)..].iter();
             return ahead
-                .find(|one| sieve.keeps(slot_in(sieve.scheme(), **one), one.offset))
-                .map(|one| one.offset);
+                .find(|record| may_keep(sieve, **record))
+                .map(|record| record.offset);
         }
         let end = self.offsets.end.min(sieve.map_or(Offset::MAX, Sieve::to));
         Some(from.max(self.offsets.start)).filter(|next| *next < end)
     }
 }
 
-/// Returns the present slot of a listed record. One of a backlog may have been listed before its boundary was set.
-fn slot_in(scheme: &SlotScheme, record: Record) -> Slot {
-    match scheme.deferral() {
-        Some(deferral) if record.offset < deferral.boundary() => deferral.place(record.slot, record.offset),
-        Some(_) | None => record.slot,
-    }
+/// Returns whether a listed record may be in a slice. It may have been listed before a boundary was set, or before a key
+/// got an own slot.
+fn may_keep(sieve: &Sieve, record: Record) -> bool {
+    let scheme = sieve.scheme();
+    let keeps = |slot: Slot| match scheme.deferral() {
+        Some(deferral) if record.offset < deferral.boundary() => {
+            sieve.keeps(deferral.place(slot, record.offset), record.offset)
+        }
+        Some(_) | None => sieve.keeps(slot, record.offset),
+    };
+    keeps(record.slot)
+        || scheme.own_slots().is_some_and(|own| {
+            let shared = own.shared(record.slot);
+            let mut of_home = own.entries().filter(|entry| own.shared(entry.home) == shared);
+            keeps(shared) || of_home.any(|entry| keeps(entry.slot))
+        })
 }
 
 #[cfg(test)]

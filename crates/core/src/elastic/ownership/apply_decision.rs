@@ -44,6 +44,7 @@ impl Ownership {
     /// Cleans up after a restart or an overtaken decision: drops sharers that have no slots and no pending grant,
     /// retries grants that found no slice id, and gives a fresh slice to members that went back in theirs.
     pub(crate) fn repair(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        self.review_own_slots(group);
         let mut rebalance = Rebalance::needed_if(are_targets_stale(group.view()));
         rebalance |= self.end_forbidden_splits(group);
         rebalance |= self.revoke_suspended_keys(group);

@@ -155,7 +155,12 @@ impl Ownership {
     }
 
     /// Translates the volatile sets of slots of a partition into its new scheme.
-    fn rename_slots(&mut self, group: &str, tp: TopicPartition, rename: impl Fn(&SlotSet) -> SlotSet) {
+    pub(super) fn rename_slots(
+        &mut self,
+        group: &str,
+        tp: TopicPartition,
+        rename: impl Fn(&SlotSet) -> SlotSet,
+    ) {
         if let Some(split) = self.splits.get_mut(group, tp) {
             split.set_aside = rename(&split.set_aside);
         }

@@ -14,6 +14,7 @@ use crate::group::GroupChange;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::ids::Now;
+use crate::ordering::Refill;
 use crate::slots::SlotSet;
 
 /// Open handovers, by group and by the id of their decision.
@@ -109,17 +110,23 @@ impl Handovers {
 
     /// Takes slots that stay with their owner out of the open moves.
     pub(super) fn leave_out(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
+        self.open_slots(group, tp).for_each(|open| open.remove_all(slots));
+    }
+
+    /// Renames the slots of the open moves.
+    pub(super) fn refill(&mut self, group: &str, tp: TopicPartition, refill: Refill) {
+        self.open_slots(group, tp).for_each(|open| refill.rename(open));
+    }
+
+    fn open_slots(&mut self, group: &str, tp: TopicPartition) -> impl Iterator<Item = &mut SlotSet> {
         let open = self
             .groups
             .get_mut(group)
             .into_iter()
             .flat_map(BTreeMap::values_mut);
-        for one in open
-            .flat_map(|handover| &mut handover.moves)
-            .filter(|one| one.tp == tp)
-        {
-            one.slots = one.slots.difference(slots);
-        }
+        open.flat_map(|handover| &mut handover.moves)
+            .filter(move |open| open.tp == tp)
+            .map(|open| &mut open.slots)
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {

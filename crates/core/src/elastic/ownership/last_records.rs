@@ -18,7 +18,7 @@ use crate::slots::SlotSet;
 /// What is known of the last committed records of one partition.
 #[derive(Debug, Default)]
 pub(super) struct LastRecords {
-    /// The slot of each member's last record; after the end of a deferral, the slots that it may be in.
+    /// The slot of each member's last record; after a change of the slot scheme, the slots that it may be in.
     pub(super) by_member: BTreeMap<String, SlotSet>,
     /// The records around the committed offset while the first split is pending. Their deliveries are not tracked.
     unsplit: Vec<Record>,
@@ -55,20 +55,18 @@ impl Ownership {
         }
     }
 
-    /// Notes a commit with progress in a slice, and the last record that it covers.
+    /// Notes a commit with progress in a slice, and the slot of the last record that it covers.
     pub(in crate::elastic) fn note_commit(
         &mut self,
         group: GroupView<'_>,
         tp: TopicPartition,
         member_id: &str,
-        last: Option<Record>,
+        last: Option<SlotSet>,
     ) {
         self.small_ids.committed(group, tp, member_id);
         if let Some(last) = last.filter(|_| may_revoke_in_background(group, member_id)) {
             let records = self.last_records.get_or_default(group.id, tp);
-            records
-                .by_member
-                .insert(member_id.to_owned(), SlotSet::from_iter([last.slot]));
+            records.by_member.insert(member_id.to_owned(), last);
         }
     }
 

@@ -62,6 +62,11 @@ impl Ownership {
         layout.map(|layout| layout.keepers.clone()).unwrap_or_default()
     }
 
+    /// Returns the slots of a partition that the latest layout keeps from the keepers.
+    pub(super) fn later_slots(&self, group: &str, tp: TopicPartition) -> Option<&SlotSet> {
+        self.layouts.get(group)?.later.get(&tp)
+    }
+
     pub(crate) fn is_in_switchover(&self, group: &str, topic: TopicId) -> bool {
         self.layouts
             .get(group)
@@ -213,11 +218,7 @@ impl Ownership {
         last: &SlotSet,
         own: &SlotSet,
     ) -> SlotSet {
-        if let Some(later) = self
-            .layouts
-            .get(group.id)
-            .and_then(|layout| layout.later.get(&tp))
-        {
+        if let Some(later) = self.later_slots(group.id, tp) {
             return if own.is_subset(later) {
                 SlotSet::empty()
             } else {

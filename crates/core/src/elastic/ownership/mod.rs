@@ -22,7 +22,7 @@
 //! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
 //! - `boundaries`: the start and the end of a deferral; `layouts`: its pauses, and who may take its slots;
-//! - `suspended`: keys and partitions that no member may get;
+//! - `suspended`: keys and partitions that no member may get; `own_slots`: a slot for each key with a brake;
 //! - `skipped`: records that an operator has skipped; `resets`: offsets that tools commit;
 //! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
@@ -40,6 +40,7 @@ mod layouts;
 mod leavers;
 mod losses;
 mod moves;
+mod own_slots;
 mod pending_grants;
 mod placements;
 mod positions;
@@ -67,7 +68,6 @@ pub(super) use sharers::finish_yields;
 pub(super) use sibling_moves::{start_at, start_if_empty};
 
 use super::partition_map::PartitionMap;
-use super::slot_schemes::declared_scheme;
 use super::{Change, CommitEvidence};
 use crate::cursor::{self, Divided, EarlyIds, Evidence, Fault, Live, Planted, SliceId};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -291,7 +291,7 @@ impl Ownership {
 
     /// Splits an unsplit cursor, with the slots that the settings ask for. Returns whether it did.
     fn divide(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> bool {
-        let scheme = declared_scheme(group.view(), group.topics(), tp.0);
+        let scheme = self.scheme_of_split(group, tp);
         self.edit_cursor(group, tp, |edit| edit.divide_by(scheme).is_ok()) == Some(true)
     }
 

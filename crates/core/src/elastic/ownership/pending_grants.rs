@@ -11,6 +11,7 @@ use crate::elastic::partition_map::PartitionMap;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::Sharing;
 use crate::ids::TopicId;
+use crate::ordering::Refill;
 use crate::slots::SlotSet;
 
 /// The slots that each member is to get. Within a partition the sets are disjoint, and none is empty.
@@ -114,6 +115,14 @@ impl PendingGrants {
         if grants.is_empty() {
             self.cancel_partition(group, tp);
         }
+    }
+
+    /// Renames the slots of a partition's pending grants, each of which the refill must fit.
+    pub(super) fn refill(&mut self, group: &str, tp: TopicPartition, refill: Refill) {
+        let grants = self.partitions.get_mut(group, tp).into_iter();
+        grants
+            .flat_map(BTreeMap::values_mut)
+            .for_each(|slots| refill.rename(slots));
     }
 
     pub(super) fn cancel_partition(&mut self, group: &str, tp: TopicPartition) {

@@ -47,11 +47,14 @@ impl Ownership {
         group: &mut GroupEdit<'_, '_>,
         problem: &mut Problem,
     ) -> Plan {
+        self.review_own_slots(group);
         let _ = self.revoke_suspended_keys(group);
         self.drop_unsubscribed(group, problem);
         self.yield_withheld(group);
         let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
         self.update_siblings(group, subscriptions);
+        // A topic may have become a sibling.
+        self.review_own_slots(group);
         // This is the new epoch that a consolidation asks for.
         let _ = self.align_siblings(group);
         let mut assignment = self.assign_unshared(group.view(), problem);

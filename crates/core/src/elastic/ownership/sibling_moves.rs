@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ownership;
+use super::own_slots::have_same_own_slots;
 use super::placements::take_out;
 use super::sharers::shared;
 use crate::cursor::{ChainState, Cursor, Plain};
@@ -111,7 +112,7 @@ impl Ownership {
             let mut owners = siblings.iter().map(|tp| self.slot_owners(view, *tp));
             let first = owners.next();
             let agree = owners.all(|other| Some(other) == first);
-            if !agree {
+            if !agree || !have_same_own_slots(view, &siblings) {
                 self.consolidate_siblings(group, &siblings);
                 rebalance = Rebalance::Needed;
             }

@@ -133,6 +133,15 @@ impl KeySources<'_> {
         values.filter_map(|value| scheme.slot_of_value(value)).collect()
     }
 
+    /// Returns the slots that the keys with a brake have left for own slots that are not among `known`.
+    fn slots_left_by_keys(self, tp: TopicPartition, known: &SlotSet) -> SlotSet {
+        let scheme = slot_scheme(self.group, self.topics, tp);
+        let keys = self.group.brakes().keys();
+        keys.filter(|key| scheme.own_slot(key).is_some_and(|slot| !known.contains(slot)))
+            .filter_map(|key| Some(scheme.place(scheme.hashed().slot_of_value(key)?, 0)))
+            .collect()
+    }
+
     fn resume(self, tp: TopicPartition) -> Pieces {
         let resume = self.ownership.positions(self.group).resume(tp);
         resume.raised(self.topics.log_start(tp.0, tp.1))
@@ -180,6 +189,11 @@ impl PartitionKeys {
             let recent = self.ends.at(sources.now_ms.saturating_sub(wait_ms / 2));
             sides.behind = sides.behind.intersection(&sources.slots_behind(tp, recent));
         }
+        // A slot may be later for a loud key that has just got a brake, and with that an own slot.
+        let mut left = sources.slots_left_by_keys(tp, &sides.later);
+        left.remove_all(&sides.held);
+        sides.later.remove_all(&left);
+        sides.behind.remove_all(&left);
         sides.held = sources.slots_of(tp, brakes.suspended_parts());
         self.add(&sources.slots_of(tp, brakes.parts.keys()));
     }

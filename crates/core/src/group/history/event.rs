@@ -1,11 +1,9 @@
 //! One entry of a group's history, and its bytes; `docs/format/history.md` has the tables.
 
-use anabranch_wire::slot::SlotRule;
-
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::cursor::{Pieces, get_pieces, put_pieces};
 use crate::ids::{Offset, TopicId};
-use crate::ordering::{OrderingKey, SlotScheme};
+use crate::ordering::SlotScheme;
 
 /// The most partitions that a sentence names.
 const NAMED_PARTITIONS_MAX: usize = 8;
@@ -70,10 +68,8 @@ pub enum EventKind {
 pub enum Extent {
     /// An unsplit partition; `None` if no committed offset is known.
     Whole(Option<Offset>),
-    /// Slots of a split partition.
-    Slots(SlotRule, Pieces),
-    /// Slots of a partition that is split by an ordering key, from data format 8 on.
-    OrderedSlots(OrderingKey, Pieces),
+    /// Slots of a split partition. The scheme has no boundary.
+    Slots(SlotScheme, Pieces),
 }
 
 impl EventKind {
@@ -182,10 +178,10 @@ impl Event {
         listed(&self.partitions, |(partition, extent)| match extent {
             Extent::Whole(None) => format!("{topic}-{partition}"),
             Extent::Whole(Some(offset)) => format!("{topic}-{partition} {preposition} offset {offset}"),
-            Extent::Slots(_, pieces) | Extent::OrderedSlots(_, pieces) if pieces.is_empty() => {
+            Extent::Slots(_, pieces) if pieces.is_empty() => {
                 format!("a slice of {topic}-{partition} with a deferred backlog")
             }
-            Extent::Slots(_, pieces) | Extent::OrderedSlots(_, pieces) => {
+            Extent::Slots(_, pieces) => {
                 let slots = match pieces.slots().len() {
                     1 => "1 slot".to_owned(),
                     count => format!("{count} slots"),
@@ -238,10 +234,9 @@ impl Event {
 impl Extent {
     /// Returns the extent of a slice. One of a deferral names no slots, since it cannot say what they mean.
     pub(crate) fn of_split(scheme: SlotScheme, pieces: Pieces) -> Self {
-        match scheme {
-            SlotScheme::Rule(rule) => Self::Slots(rule, pieces),
-            SlotScheme::Ordered(key) => Self::OrderedSlots(key, pieces),
-            SlotScheme::Deferred(deferral) => Self::of_split(deferral.ordinary().clone(), Pieces::new()),
+        match scheme.deferral() {
+            Some(_) => Self::Slots(scheme.hashed().clone(), Pieces::new()),
+            None => Self::Slots(scheme, pieces),
         }
     }
 
@@ -251,12 +246,8 @@ impl Extent {
                 e.u8(0);
                 e.opt(*offset, Encoder::ivar);
             }
-            Self::Slots(rule, pieces) => {
-                SlotScheme::Rule(*rule).put(e);
-                put_pieces(e, pieces);
-            }
-            Self::OrderedSlots(key, pieces) => {
-                SlotScheme::Ordered(key.clone()).put(e);
+            Self::Slots(scheme, pieces) => {
+                scheme.put(e);
                 put_pieces(e, pieces);
             }
         }

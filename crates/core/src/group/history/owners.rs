@@ -135,19 +135,18 @@ impl OwnerTrace {
             .iter()
             .find(|(partition, _)| (event.topic_id, *partition) == tp)?;
         let mut slot = None;
-        let mut from_of = |scheme, pieces: &Pieces| {
+        let mut from_of = |scheme: &SlotScheme, pieces: &Pieces| {
             if pieces.is_empty() {
                 self.has_deferral = true;
                 return None;
             }
-            slot = slot_of(&scheme);
+            slot = slot_of(scheme);
             self.lacks_slot |= slot.is_none();
             pieces.from_of(slot?)
         };
         let from = match extent {
             Extent::Whole(offset) => *offset,
-            Extent::Slots(rule, pieces) => Some(from_of(SlotScheme::Rule(*rule), pieces)?),
-            Extent::OrderedSlots(key, pieces) => Some(from_of(SlotScheme::Ordered(key.clone()), pieces)?),
+            Extent::Slots(scheme, pieces) => Some(from_of(scheme, pieces)?),
         };
         Some(Term {
             member: event.member.clone(),
@@ -181,7 +180,9 @@ impl OwnerTrace {
 
     fn unended(&mut self, like: &Term) -> Option<&mut Term> {
         let last = self.terms.last_mut()?;
-        (last.end == TermEnd::Unknown && last.member == like.member && last.slot == like.slot).then_some(last)
+        // The slot's number changes during a term if a key gets an own slot.
+        let is_alike = last.member == like.member && last.slot.is_some() == like.slot.is_some();
+        (last.end == TermEnd::Unknown && is_alike).then_some(last)
     }
 
     /// Ends the term of a member at the offset at which `at` would begin.

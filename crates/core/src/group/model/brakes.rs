@@ -110,7 +110,12 @@ impl Brakes {
 
     /// Returns whether a key is suspended or limited.
     pub fn has_keys(&self) -> bool {
-        self.parts.keys().any(|part| part.key().is_some())
+        self.keys().next().is_some()
+    }
+
+    /// Iterates over the keys that are suspended or limited.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.parts.keys().filter_map(Part::key)
     }
 
     /// Returns whether the group or a part of it has a rate limit.

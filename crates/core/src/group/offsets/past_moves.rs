@@ -24,7 +24,7 @@ impl PastMoves {
             .iter()
             .filter_map(|(index, extent)| match extent {
                 Extent::Whole(offset) => Some(((event.topic_id, *index), (*offset)?)),
-                Extent::Slots(..) | Extent::OrderedSlots(..) => None,
+                Extent::Slots(..) => None,
             });
         match event.kind {
             EventKind::Join => drop(self.gone.take(&event.member)),

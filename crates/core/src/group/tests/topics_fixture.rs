@@ -46,6 +46,8 @@ pub(crate) struct TestTopics {
     pub(crate) keepers: u16,
     /// `elastic.quiet.wait.ms` of all groups; unlimited by default.
     pub(crate) quiet_wait_ms: Option<u64>,
+    /// The data format in use; the newest by default.
+    pub(crate) data_format: Option<u32>,
     made: u8,
 }
 
@@ -84,6 +86,10 @@ impl TestTopics {
 impl Topics for TestTopics {
     fn has_unknown_bounds(&self, _: TopicId, _: i32) -> bool {
         self.has_unknown_bounds
+    }
+
+    fn data_format(&self) -> u32 {
+        self.data_format.unwrap_or(crate::data_format::NEWEST)
     }
 
     fn leader_epoch(&self) -> i32 {

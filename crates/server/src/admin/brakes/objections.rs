@@ -20,15 +20,22 @@ pub(super) struct SampleRules {
     pub(super) is_forced: bool,
     /// Whether the user may learn keys and fields of the records.
     pub(super) sees_keys: bool,
+    /// Whether the data format is what keeps a key from an own slot.
+    pub(super) needs_finalize: bool,
 }
 
 impl SampleRules {
     /// Returns the notes on a sample. Fails if a brake would hit no key or other keys, or might, unless it is forced.
     pub(super) fn judge(self, sample: &KeySample) -> Result<Vec<String>, Rejection> {
         let verb = if self.is_forced { "will" } else { "would" };
+        let until = if self.needs_finalize {
+            " until `anabranch cluster finalize`"
+        } else {
+            ""
+        };
         let mut objections = Vec::from_iter(sample.neighbours.iter().map(|(key, neighbours)| {
             let text = format!(
-                "key {} has the same slot as {}, which {verb} be {} with it",
+                "key {} has the same slot as {}, which {verb} be {} with it{until}",
                 key_text::quoted(key),
                 self.neighbours_text(neighbours),
                 self.participle

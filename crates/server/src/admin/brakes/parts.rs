@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anabranch_core::Refused;
+use anabranch_core::data_format::OWN_SLOTS;
 use anabranch_core::group::{Brakes, Part, PartBrake, Withheld};
 use anabranch_core::key_text;
 use anabranch_core::meta::Command;
@@ -376,7 +377,15 @@ impl<'a> PartRequest<'a> {
         for topic in &topics {
             self.refresh(topic).await?;
         }
+        let (is_exact, data_format) = self.broker.with(|core| {
+            let node = core.node();
+            let is_exact = node
+                .groups()
+                .has_own_slots_for(&node.partitions(), self.group, keys.len());
+            (is_exact, node.data_format())
+        });
         let rules = SampleRules {
+            needs_finalize: data_format < OWN_SLOTS,
             participle: change.participle(),
             is_forced: self.force,
             sees_keys: self.viewer.sees_keys(&topics),
@@ -391,7 +400,7 @@ impl<'a> PartRequest<'a> {
                 let brake = before.part(&Part::Key(neighbour.clone()));
                 !brake.is_suspended && !change.concerns(brake)
             });
-            !neighbours.is_empty()
+            !is_exact && !neighbours.is_empty()
         });
         rules.judge(&sample)
     }

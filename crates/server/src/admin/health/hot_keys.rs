@@ -11,7 +11,7 @@ use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::ADMIN_VIEWS_MAX;
 use anabranch_core::ordering::{OrderingKey, SlotScheme, slot_of};
 use anabranch_registry::Part;
-use anabranch_wire::slot::{Slot, slot_of_key};
+use anabranch_wire::slot::Slot;
 
 use crate::admin::bands;
 use crate::admin::decoder::Decoder;
@@ -163,18 +163,10 @@ fn sample(
             break;
         }
         let read = reader.visit(broker, next, READ_BYTES, |one| {
-            let is_in_slot = |ordinary| scheme.place(ordinary, one.offset) == slot;
-            let key = match order_by {
-                Some(by) => {
-                    let value = by.extract(&one.record);
-                    is_in_slot(slot_of(value.as_deref())).then(|| value.unwrap_or_default())
-                }
-                None => one
-                    .record
-                    .key
-                    .filter(|key| is_in_slot(slot_of_key(key)))
-                    .map(Cow::Borrowed),
-            };
+            let key = scheme
+                .value_of(&one.record)
+                .or_else(|| order_by.map(|_| Cow::default()));
+            let key = key.filter(|_| one.slot(scheme) == slot);
             if let Some(key) = key.as_deref().filter(|_| !one.is_aborted) {
                 total += 1;
                 if let Some(seen) = keys.get_mut(key) {

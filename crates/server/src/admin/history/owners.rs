@@ -9,8 +9,8 @@ use anabranch_core::group::Topics;
 use anabranch_core::group::history::History;
 use anabranch_core::ids::TopicId;
 use anabranch_core::key_text;
-use anabranch_core::ordering::{OrderingKey, SlotScheme, slot_of};
-use anabranch_wire::slot::{slot_of_key, slot_of_offset};
+use anabranch_core::ordering::{OrderingKey, SlotScheme};
+use anabranch_wire::slot::slot_of_offset;
 use axum::extract::{Path, Query};
 use axum::{Extension, Json};
 use serde::Deserialize;
@@ -222,8 +222,7 @@ async fn look_up(
             _ if *scheme == SlotScheme::UNORDERED => offset.map(slot_of_offset),
             // The question's key says nothing about a split by another one.
             of_split if of_split != order_by.as_ref() => None,
-            Some(_) => key.map(|value| slot_of(Some(value))),
-            None => key.map(slot_of_key),
+            _ => scheme.slot_of_value(key?),
         };
         let lookup = Lookup {
             trace: of_record.unwrap_or_else(|| history.trace(tp, &present, &slot_by_question)),

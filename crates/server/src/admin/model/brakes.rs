@@ -130,7 +130,7 @@ pub struct BrakeTarget {
     /// Several parts, in place of that one. The request changes all of them or none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parts: Option<Vec<ListedPart>>,
-    /// Whether to suspend a key although no sampled record has it, or other keys have the same slot and wait with it.
+    /// Whether to suspend a key although no sampled record has it, or other keys would wait with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -171,7 +171,7 @@ pub struct GroupLimits {
     /// Several parts, in place of that one. Each gets the limit, or none does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parts: Option<Vec<ListedPart>>,
-    /// Whether to limit a key although no sampled record has it, or other keys have the same slot and are limited with it.
+    /// Whether to limit a key although no sampled record has it, or other keys would be limited with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

@@ -19,7 +19,6 @@ async fn a_key_is_braked_and_shown_only_with_read_on_the_topics() {
     let (server, mut admin) = start_with_admin(|_| {}).await;
     admin.create_topic("t", 1, &[]).await;
     let mut batch = BatchBuilder::new();
-    // These have the same slot.
     for key in ["t002", "t166"] {
         batch.append(0, Some(key.as_bytes()), Some(b"a job"), &[]);
     }
@@ -43,12 +42,7 @@ async fn a_key_is_braked_and_shown_only_with_read_on_the_topics() {
         &[(Group, AlterConfigs), (Group, Describe), (Topic, Read)],
     )
     .await;
-    let rejected = post("suspend", r#"{"key":"t002"}"#).await;
-    assert!(
-        parts(&rejected).0 == 409 && rejected.contains("t166"),
-        "{rejected}"
-    );
-    let suspended = post("suspend", r#"{"key":"t002","force":true}"#).await;
+    let suspended = post("suspend", r#"{"key":"t002"}"#).await;
     assert!(
         suspended.contains(r#""parts":[{"key":"t002","suspended":true"#),
         "{suspended}"

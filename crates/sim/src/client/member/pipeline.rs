@@ -102,11 +102,12 @@ impl Member {
         };
         let offset = log_offset(work.offset);
         let records = ctx.oracle.replay.truth().of(work.tp);
-        if let Some((_, slot)) = records.and_then(|records| records.at(offset)) {
+        if let Some(strand) = records.and_then(|records| records.strand(offset)) {
+            let slot = strand.slot;
             let output = Output {
                 partition: i32::from(slot.get()) % PARTITIONS,
                 key: (slot.get() % 64) as u8,
-                input: Some(((self.habits.group.clone(), work.tp), offset, slot)),
+                input: Some(((self.habits.group.clone(), work.tp), offset, strand)),
             };
             pipeline.outputs.push((work.tp, output));
         }

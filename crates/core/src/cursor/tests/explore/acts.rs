@@ -61,6 +61,8 @@ pub(super) enum Act {
     /// A member revokes the partition, because the backlog has reached the boundary.
     Pause(usize),
     EndDeferral,
+    /// The key gets this own slot, or gives its own slot back.
+    OwnSlot(Option<u16>),
     /// Another node claims the journal.
     Claim,
     LeaseEnds,
@@ -85,6 +87,7 @@ pub(super) fn possible(scene: &Scene, setting: &Setting) -> Vec<Act> {
     }
     of_broker(scene, setting, &mut acts);
     super::deferral::possible(scene, &mut acts);
+    super::own_slots::possible(scene, setting, &mut acts);
     super::takeover::possible(scene, setting, &mut acts);
     acts
 }

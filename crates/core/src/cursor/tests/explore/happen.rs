@@ -33,6 +33,7 @@ impl Scene {
             Act::Yield(at) => self.regrant(setting, at),
             Act::Replain => return Ok(self.replain(setting)),
             Act::Defer | Act::Pause(_) | Act::EndDeferral => return self.act_of_deferral(setting, act),
+            Act::OwnSlot(number) => return self.set_own_slot(setting, number),
             Act::Append => self.end += 1,
             Act::Crash => {
                 self.budget.crashes -= 1;

@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::super::super::live::Mark;
 use super::frozen::EarlyReturn;
-use super::model::{Scene, Setting, slot};
+use super::model::{Scene, Setting, bits_of, slot};
 use crate::cursor::*;
 use crate::ordering::Deferral;
 
@@ -54,6 +54,15 @@ impl Scene {
         let divided = self.divided();
         let with_records = self.slots_with_records(setting);
         bytes.number(divided.deferral().map_or(-1, Deferral::boundary));
+        for (_, own) in divided
+            .slot_scheme()
+            .own_slots()
+            .into_iter()
+            .flat_map(|own| own.iter())
+        {
+            bytes.number(own.get().into());
+        }
+        bytes.number(-2);
         let pieces = |bytes: &mut Bytes, pieces: &Pieces| {
             for number in (0..16).filter(|number| with_records & (1 << number) != 0) {
                 bytes.number(pieces.from_of(slot(number)).unwrap_or(-1));
@@ -109,10 +118,10 @@ impl Scene {
             let (from, to) = slice.searched.unwrap_or((-1, -1));
             bytes.number(from);
             bytes.number(to);
-            slice
-                .records
-                .iter()
-                .for_each(|record| bytes.number(record.offset));
+            for record in &slice.records {
+                bytes.number(record.offset);
+                bytes.number(bits_of(&slice.doubts.slots_of(*record).collect()).into());
+            }
             bytes.number(-2);
         }
         bytes.number(-2);

@@ -47,7 +47,7 @@
 //! hold · `key` when worlds are the same · `search` through all of them · `walk` at random · `settings`, `runs` what is run ·
 //! `transactions` clients whose output is committed with their position, and I9: once · `takeover` a former owner in
 //! upstream mode that still answers · `frozen` a member that wakes up after its slice id has returned ·
-//! `deferral` the two changes of the slot scheme, which must leave the same records undone.
+//! `deferral`, `own_slots` the changes of the slot scheme, which must leave the same records undone.
 
 mod acts;
 mod check;
@@ -57,6 +57,7 @@ mod frozen;
 mod happen;
 mod key;
 mod model;
+mod own_slots;
 mod runs;
 mod search;
 mod settings;

@@ -8,6 +8,7 @@ use super::super::super::live::HandedOut;
 use super::client::Client;
 use super::deferral::DEFERRED_SLOTS;
 use super::frozen::EarlyReturn;
+use super::own_slots::KEY_STRAND;
 use super::takeover::Successor;
 use super::transactions::TxnFault;
 use crate::cursor::*;
@@ -75,6 +76,10 @@ pub(super) struct Setting {
     pub(super) leavers_commit: bool,
     /// The rule of a deferral that is broken.
     pub(super) deferral_fault: Option<Fault>,
+    /// The records of the key that may get an own slot, a bit each. They have one hashed slot.
+    pub(super) of_key: u16,
+    /// Whether delivered records count only in the slots that they had when they were delivered.
+    pub(super) forgets_doubts: bool,
 }
 
 /// How often what may go wrong does.
@@ -108,6 +113,8 @@ pub(super) struct Budget {
     pub(super) takeovers: u8,
     /// Boundaries that an operator sets; at most one, in a setting with two slots.
     pub(super) deferrals: u8,
+    /// Changes of the key's own slot. They are no reason to process a record twice.
+    pub(super) own_slots: u8,
 }
 
 /// Sets of the slots that have records, by their bits.
@@ -163,6 +170,8 @@ impl Setting {
             early_return: EarlyReturn::Never,
             leavers_commit: false,
             deferral_fault: None,
+            of_key: 0,
+            forgets_doubts: false,
         }
     }
 
@@ -207,14 +216,20 @@ impl Setting {
         to: Offset,
     ) -> impl Iterator<Item = Record> {
         self.records(from, to).map(|record| Record {
-            slot: split.slot_scheme().place(record.slot, record.offset),
+            slot: split.slot_scheme().place_value(record.slot, record.offset, || {
+                self.key_at(record.offset).map(Into::into)
+            }),
             ..record
         })
     }
 
     /// Whether nothing goes wrong that would be a reason to process a record twice.
     pub(super) fn is_quiet(&self) -> bool {
-        self.budget == Budget::default() && self.fetches_max == 1
+        let quiet = Budget {
+            own_slots: self.budget.own_slots,
+            ..Budget::default()
+        };
+        self.budget == quiet && self.fetches_max == 1
     }
 }
 
@@ -355,10 +370,15 @@ impl Scene {
         }
     }
 
-    /// Returns the slot that the record at an offset has now.
+    /// Returns the slot within which the record at an offset keeps its order now. Own slots do not change that.
     pub(super) fn slot_at(&self, setting: &Setting, offset: Offset) -> Slot {
-        let ordinary = slot(setting.log[offset as usize]);
-        self.divided().slot_scheme().place(ordinary, offset)
+        let hashed = slot(
+            setting
+                .key_at(offset)
+                .map_or(setting.log[offset as usize], |_| KEY_STRAND),
+        );
+        let deferral = self.divided().deferral();
+        deferral.map_or(hashed, |deferral| deferral.place(hashed, offset))
     }
 
     /// The chain that the client holds.

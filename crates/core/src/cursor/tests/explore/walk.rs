@@ -41,6 +41,7 @@ fn setting(evidence: Evidence, ahead: usize, last_plus_one: bool) -> Setting {
             aborts: 0,
             takeovers: 0,
             deferrals: 0,
+            own_slots: 0,
         },
         ..Setting::base()
     }

@@ -40,6 +40,8 @@ pub(super) struct Incident {
     pub(super) has_hot_key: bool,
     /// Where one key has nine records of ten.
     pub(super) import: Range<Offset>,
+    /// Whether every second other record there has another key with the same hash.
+    pub(super) has_neighbour: bool,
     /// A batch in each partition at which slices stop while the partition has several.
     pub(super) barrier: Option<Barrier>,
     /// The members that fetch and process records, and commit none.
@@ -77,6 +79,7 @@ impl Incident {
             frozen: Vec::new(),
             has_hot_key: false,
             import: 0..0,
+            has_neighbour: false,
             barrier: None,
             uncommitting: Vec::new(),
             processed: Vec::new(),
@@ -237,14 +240,19 @@ impl Incident {
         let is_hot = self.has_hot_key && offset % 2 == 0;
         // Beside an import, a few records in a row have slots of all slices.
         let step = if self.import.is_empty() { 1 } else { 97 };
-        let mut ordinary = slot(if is_hot { 0 } else { slot_of(offset * step) });
-        if self.import.contains(&offset) && offset % 10 != 0 {
-            ordinary = slot_of_key(LOUD);
+        let mut hashed = slot(if is_hot { 0 } else { slot_of(offset * step) });
+        let is_neighbour = self.has_neighbour && self.import.contains(&offset) && offset % 20 == 0;
+        if self.is_loud(offset) || is_neighbour {
+            hashed = slot_of_key(LOUD);
         }
         Record {
             offset,
-            slot: scheme.place(ordinary, offset),
+            slot: scheme.place_value(hashed, offset, || self.is_loud(offset).then_some(LOUD.into())),
         }
+    }
+
+    pub(super) fn is_loud(&self, offset: Offset) -> bool {
+        self.import.contains(&offset) && offset % 10 != 0
     }
 
     /// Delivers up to so many records of a slice.

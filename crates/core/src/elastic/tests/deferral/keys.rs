@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_wire::slot::slot_of_key;
-
 use super::super::steering::poll;
 use super::fixture::{FIRST, Incident, LOUD};
 use crate::config::Values;
@@ -15,7 +13,7 @@ use crate::group::{Brakes, CountWanted, Counts, Part, PartBrake, Topics, Withhel
 use crate::ids::Offset;
 use crate::ordering::{SlotScheme, TrialState};
 
-const SUSPENDED: PartBrake = PartBrake {
+pub(super) const SUSPENDED: PartBrake = PartBrake {
     is_suspended: true,
     records_per_second: None,
 };
@@ -28,7 +26,7 @@ impl Counts for Counted {
     }
 }
 
-fn loud() -> Part {
+pub(super) fn loud() -> Part {
     Part::Key(LOUD.to_vec())
 }
 
@@ -65,7 +63,7 @@ impl Incident {
         bench.take(effects);
     }
 
-    fn has_stopped(&self, part: &Part) -> bool {
+    pub(super) fn has_stopped(&self, part: &Part) -> bool {
         self.bench
             .coordinator
             .has_stopped_part(&self.bench.topics, "g", part)
@@ -73,10 +71,6 @@ impl Incident {
 
     pub(super) fn has_layout(&self) -> bool {
         self.bench.coordinator.has_key_layout("g")
-    }
-
-    fn is_loud(&self, offset: Offset) -> bool {
-        self.record(&SlotScheme::BY_KEY, offset).slot == slot_of_key(LOUD)
     }
 
     /// Runs for a while, and returns the members that have got records of the loud key, and those that have got others.
@@ -90,8 +84,8 @@ impl Incident {
         })
     }
 
-    /// Checks that the layout ends, and that each record is processed once and each slot in order.
-    fn finish_keys(&mut self) {
+    /// Checks that the layout ends, and that each record is processed once and each key in order.
+    pub(super) fn finish_keys(&mut self) {
         for _ in 0..300 {
             if self.has_layout() {
                 self.run(1, 2);
@@ -102,7 +96,8 @@ impl Incident {
         let mut latest = BTreeMap::new();
         for (_, tp, at) in &self.processed {
             let slot = self.record(&SlotScheme::BY_KEY, at.offset()).slot;
-            assert!(latest.insert((tp, slot), at.offset()) < Some(at.offset()));
+            let key = (tp, slot, self.is_loud(at.offset()));
+            assert!(latest.insert(key, at.offset()) < Some(at.offset()));
         }
     }
 }

@@ -4,6 +4,7 @@ mod fixture;
 mod keys;
 mod lags;
 mod limits;
+mod own_slots;
 mod rules;
 
 use crate::elastic::Mode;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anabranch_core::group::{Part, PartBrake};
-use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::ids::Offset;
 use anabranch_core::node::Node;
 use anabranch_wire::slot::Slot;
 
@@ -66,7 +66,6 @@ pub(super) fn find(node: &Node, group: &str, apart: &GroupApart, viewer: &Viewer
         })
     }));
     let mut loud = BTreeMap::<Slot, SlotApart>::new();
-    let mut slots_by_topic = BTreeMap::<TopicId, Vec<Option<Slot>>>::new();
     for (key, lags) in &apart.keys {
         let Some(topic) = node
             .topic_by_id(key.0)
@@ -74,10 +73,9 @@ pub(super) fn find(node: &Node, group: &str, apart: &GroupApart, viewer: &Viewer
         else {
             continue;
         };
-        let slots = slots_by_topic.entry(key.0).or_insert_with(|| {
-            let values = braked.iter().filter_map(|entry| entry.braked.as_ref());
-            Vec::from_iter(values.map(|(value, _)| groups.slot_of_key(&topics, group, *key, value)))
-        });
+        let scheme = groups.slot_scheme(&topics, group, *key);
+        let values = braked.iter().filter_map(|entry| entry.braked.as_ref());
+        let slots = Vec::from_iter(values.map(|(value, _)| scheme.ordinary().slot_of_value(value)));
         for lag in &lags.apart {
             let add = |entry: &mut SlotApart, may_sample: bool| {
                 entry.records += lag.records;
