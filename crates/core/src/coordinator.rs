@@ -34,6 +34,7 @@ mod drill;
 mod estimates;
 mod history;
 mod keepers;
+pub(crate) mod key_reset;
 mod lags;
 mod moves;
 mod pauses;

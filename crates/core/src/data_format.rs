@@ -19,6 +19,9 @@ pub const CAUSES: u32 = 11;
 /// The format that a cursor with own slots needs. Before it, a brake on a key holds for the key's whole slot.
 pub const OWN_SLOTS: u32 = 11;
 
+/// The format that a suspension with an end needs.
+pub(crate) const TIMED_SUSPENSION: u32 = 11;
+
 /// The settings that an older release would ignore to a group's harm, with the format that each needs.
 pub(crate) const SETTINGS: &[(&str, u32)] = &[
     ("elastic.brakes.keys", 10),
@@ -26,6 +29,7 @@ pub(crate) const SETTINGS: &[(&str, u32)] = &[
     ("elastic.order.by", 8),
     ("elastic.rate.records.per.second", 8),
     ("elastic.suspended", 8),
+    ("elastic.suspended.until.ms", TIMED_SUSPENSION),
 ];
 
 /// Describes the format in use beside the highest supported one, for logs and tools.

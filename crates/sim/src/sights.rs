@@ -255,6 +255,8 @@ sights! {
     PartitionStopped: "the suspension of a topic or partition took effect",
     OwnSlotGiven: "a key got an own slot in a running split",
     OwnSlotReturned: "a key gave its own slot back",
+    KeyDiscarded: "a reset of a key skipped some of its records",
+    KeyReplayed: "a reset of a key repeated some of its records",
     KeyLimited: "an operator limited a key",
     PartitionLimited: "an operator limited a topic or partition",
     KeyFailed: "a member retried a record of a failing key",

@@ -36,6 +36,9 @@ pub(super) struct SuspendArgs {
     /// Suspend a key although no sampled record has it, or other keys would wait with it.
     #[arg(long, requires = "key", conflicts_with = "topic")]
     force: bool,
+    /// End the suspension after this time, such as 30m. It replaces an earlier end; without it there is none.
+    #[arg(long = "for", value_name = "TIME", value_parser = crate::time::parse_duration_ms)]
+    for_ms: Option<u64>,
     /// How long to wait until all members have stopped. The suspension stays in force afterwards.
     #[arg(long, value_name = "TIME", default_value = "6m", value_parser = crate::time::parse_duration_ms)]
     wait: u64,
@@ -88,7 +91,10 @@ pub(super) fn suspend(url: &AdminUrl, args: &SuspendArgs, format: Format) -> Out
         format,
     };
     let parts = args.parts.names();
-    let target = parts::target(&parts, args.force);
+    let target = BrakeTarget {
+        for_ms: args.for_ms,
+        ..parts::target(&parts, args.force)
+    };
     require_parts(&api, group, &target)?;
     let mut was_reached = false;
     let response = storing.until(api.clone(), |api, _| {
@@ -204,6 +210,10 @@ fn print_notes(response: Outcome<GroupBrakes>, target: &BrakeTarget, format: For
     let brakes = response.map_err(|failure| {
         if target.parts.is_some() && failure.message.contains("unknown field `parts`") {
             let text = "the broker is older than this command, and takes only one key of text, or one topic";
+            return Failure::failed(text).hint("nothing was changed; upgrade it first");
+        }
+        if failure.message.contains("unknown field `for_ms`") {
+            let text = "the broker is older than this command, and ends no suspension by itself";
             return Failure::failed(text).hint("nothing was changed; upgrade it first");
         }
         unless_rejected(failure)

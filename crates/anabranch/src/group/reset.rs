@@ -1,5 +1,6 @@
 //! `anabranch group reset`: a plan of new offsets, shown; carried out only with `--execute`.
 
+mod key;
 mod splits;
 
 use std::collections::BTreeMap;
@@ -19,19 +20,22 @@ use crate::time::{format_time_ms, now_ms, parse_time_ms, understood};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The group; it must be suspended or have no members.
+    /// The group; it must be suspended or have no members, unless --key is given.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
     /// A topic, or some partitions of it; may be given several times.
     #[arg(
         long = "topic",
         value_name = "TOPIC[:P,P...]",
-        required_unless_present = "all_topics"
+        required_unless_present_any = ["all_topics", "key"]
     )]
     topics: Vec<String>,
     /// All topics that the group has committed offsets for.
     #[arg(long, conflicts_with = "topics")]
     all_topics: bool,
+    /// Only this suspended key, in all topics of the group unless --topic is given: text, or 0x and its bytes in hexadecimal. The members go on with the other keys.
+    #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
+    key: Option<String>,
     #[command(flatten)]
     target: TargetArgs,
     /// Commit the new offsets. Without this, it is a dry run.
@@ -100,6 +104,9 @@ pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
     let mut target = target(&args.target, now_ms())?;
     if let Target::Time(ms) = target {
         output::note(&understood(ms), format);
+    }
+    if let Some(key) = &args.key {
+        return key::run(url, args, key, target, format);
     }
     let is_share = match require_no_members(admin, &args.group) {
         Ok(kind) => kind.is_some_and(|kind| kind == SHARE),
@@ -426,7 +433,11 @@ fn print_plan(steps: &[Step], args: &Args, target: Target, format: Format) -> Ou
         let count = |records: u64| {
             format!(
                 "{}{records}",
-                if step.is_estimate && records > 0 { "~" } else { "" }
+                if step.is_estimate && (records > 0 || args.key.is_some()) {
+                    "~"
+                } else {
+                    ""
+                }
             )
         };
         table.row(vec![

@@ -1,5 +1,7 @@
 //! `group suspend`, `continue` and `limit` for a key, a topic or a partition, and the commands that would lift such a brake.
 
+mod one_key;
+
 use std::path::PathBuf;
 use std::thread::{scope, sleep};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
-use super::ConfigType::{Boolean, Int, List, Password, String};
+use super::ConfigType::{Boolean, Int, List, Long, Password, String};
 use super::{Check, ConfigKey, Values, elastic, share};
 use crate::elastic::SignKind;
 use crate::group::{Brakes, FileLimits};
@@ -101,6 +101,9 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new(Brakes::SUSPENDED, Boolean, Some("false"), Check::Any,
         "Whether the members of a consumer group stay in it with nothing assigned, as `anabranch group suspend` sets it. \
          Its offsets can then be reset, and do not expire."),
+    ConfigKey::new(Brakes::UNTIL, Long, Some("0"), Check::AtLeast(0),
+        "When that suspension ends by itself, in milliseconds since 1970, as --for of `anabranch group suspend` sets it. \
+         0 means never."),
     elastic::WATCHDOG_COMMIT.group,
     elastic::WATCHDOG_FETCH.group,
     share::LETTER_COPY,

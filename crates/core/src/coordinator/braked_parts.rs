@@ -15,7 +15,7 @@ use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::withheld::{self, Withheld};
 use crate::group::model::braked_parts::check_count;
 use crate::group::model::{GroupView, TopicPartition};
-use crate::group::{Brakes, Part, Topics};
+use crate::group::{Brakes, Part, PartBrake, Topics};
 use crate::meta::order_by;
 use crate::ordering::{OWN_SLOTS_MAX, OrderSettings, SETTING};
 
@@ -219,40 +219,59 @@ fn name(part: &Part) -> String {
     }
 }
 
+/// Returns the words before and after the name of what is suspended, if its suspension has changed at this wall clock.
+pub(super) fn suspension_change(
+    before: PartBrake,
+    after: PartBrake,
+    now_ms: i64,
+) -> Option<(&'static str, String)> {
+    let until = |until_ms| format!(" until {}", Brakes::end_text(until_ms));
+    if (after.is_suspended, after.until_ms) == (before.is_suspended, before.until_ms) {
+        None
+    } else if after.is_suspended {
+        Some((
+            "an operator has suspended",
+            after.until_ms.map(until).unwrap_or_default(),
+        ))
+    } else if let Some(until_ms) = before.until_ms.filter(|until_ms| *until_ms <= now_ms) {
+        Some((
+            "the broker has continued",
+            format!(" after a suspension{}", until(until_ms)),
+        ))
+    } else {
+        Some(("an operator has continued", String::new()))
+    }
+}
+
 /// Returns a sentence for each kind of change of the brakes on parts. Keys that change alike are only counted.
-pub(super) fn part_changes(before: &Brakes, after: &Brakes) -> Vec<String> {
+pub(super) fn part_changes(before: &Brakes, after: &Brakes, now_ms: i64) -> Vec<String> {
     // By the words before and after the name of a part.
     let mut changed = BTreeMap::<(&str, String), Vec<&Part>>::new();
     for part in BTreeSet::from_iter(before.parts.keys().chain(after.parts.keys())) {
         let former = before.part(part);
         let brake = after.part(part);
-        if brake.is_suspended != former.is_suspended {
-            let verb = if brake.is_suspended {
-                "suspended"
-            } else {
-                "continued"
-            };
-            changed.entry((verb, String::new())).or_default().push(part);
+        if let Some(words) = suspension_change(former, brake, now_ms) {
+            changed.entry(words).or_default().push(part);
         }
         if brake.records_per_second != former.records_per_second {
             let words = match brake.records_per_second {
-                Some(rate) => ("limited", format!(" to {rate} records a second")),
-                None => ("removed the rate limit of", String::new()),
+                Some(rate) => ("an operator has limited", format!(" to {rate} records a second")),
+                None => ("an operator has removed the rate limit of", String::new()),
             };
             changed.entry(words).or_default().push(part);
         }
     }
     let mut texts = Vec::new();
-    for ((verb, rest), mut parts) in changed {
+    for ((action, rest), mut parts) in changed {
         let keys = parts.iter().filter(|part| part.key().is_some()).count();
         if keys > 1 {
             parts.retain(|part| part.key().is_none());
-            texts.push(format!("an operator has {verb} {keys} keys{rest}"));
+            texts.push(format!("{action} {keys} keys{rest}"));
         }
         texts.extend(
             parts
                 .into_iter()
-                .map(|part| format!("an operator has {verb} {}{rest}", name(part))),
+                .map(|part| format!("{action} {}{rest}", name(part))),
         );
     }
     texts

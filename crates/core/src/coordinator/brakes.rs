@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Coordinator;
-use super::braked_parts::{check_keys_hold, part_changes};
+use super::braked_parts::{check_keys_hold, part_changes, suspension_change};
 use crate::config::Values;
 use crate::elastic::brakes::release_starts;
 use crate::group::elastic::Limiter;
@@ -11,7 +11,7 @@ use crate::group::history::{Event, EventKind};
 use crate::group::model::TopicPartition;
 use crate::group::state::MemberState;
 use crate::group::step::Step;
-use crate::group::{Brakes, Effects, Part, RateLimit, Topics};
+use crate::group::{Brakes, Effects, Part, PartBrake, RateLimit, Topics};
 use crate::ids::{Now, Offset, TopicId};
 
 /// The most members that a sentence names.
@@ -40,9 +40,9 @@ impl Coordinator {
             return step.effects;
         }
         self.inner.with_hooks(&mut step, group, |elastic, group| {
-            for text in changes(before, &brakes)
+            for text in changes(before, &brakes, now.wall_ms)
                 .into_iter()
-                .chain(part_changes(before, &brakes))
+                .chain(part_changes(before, &brakes, now.wall_ms))
             {
                 group.note(Event::new(EventKind::Pause, &text));
                 group.notice(text);
@@ -104,6 +104,12 @@ impl Coordinator {
     /// Iterates over the ids of the groups that are suspended wholly or in part. They need not exist.
     pub fn suspended_groups(&self) -> impl Iterator<Item = &str> {
         self.model().suspended().map(|group| group.id)
+    }
+
+    /// Iterates over the groups in which a suspension ends by itself, with the next end in milliseconds since 1970.
+    pub fn suspension_ends(&self) -> impl Iterator<Item = (&str, i64)> {
+        let suspended = self.model().suspended();
+        suspended.filter_map(|group| Some((group.id, group.brakes().next_end_ms()?)))
     }
 
     /// Makes the assignment of a group follow its suspensions, which may have changed while it was not served.
@@ -377,16 +383,14 @@ fn whole_limits(brakes: &Brakes) -> impl Iterator<Item = (Option<&Part>, RateLim
 }
 
 /// Returns a sentence for each brake that has changed.
-fn changes(before: &Brakes, after: &Brakes) -> Vec<String> {
-    let mut texts = Vec::new();
-    if after.is_suspended != before.is_suspended {
-        let verb = if after.is_suspended {
-            "suspended"
-        } else {
-            "continued"
-        };
-        texts.push(format!("an operator has {verb} the group"));
-    }
+fn changes(before: &Brakes, after: &Brakes, now_ms: i64) -> Vec<String> {
+    let [former, present] = [before, after].map(|brakes| PartBrake {
+        is_suspended: brakes.is_suspended,
+        until_ms: brakes.until_ms,
+        records_per_second: None,
+    });
+    let words = suspension_change(former, present, now_ms);
+    let mut texts = Vec::from_iter(words.map(|(action, rest)| format!("{action} the group{rest}")));
     if after.records_per_second() != before.records_per_second() {
         texts.push(match after.records_per_second() {
             Some(rate) => format!("an operator has limited the group to {rate} records a second"),

@@ -102,6 +102,13 @@ pub enum Edit {
         /// Its slot; `None` if it shares that of its hash again.
         slot: Option<Slot>,
     },
+    /// A slot that nobody holds is loose at an offset, wherever it was. From data format 11 on.
+    Resume {
+        /// The slot.
+        slot: Slot,
+        /// Where it goes on.
+        from: Offset,
+    },
 }
 
 /// What a client said with a commit, beside the position.
@@ -174,6 +181,11 @@ impl Divided {
             Edit::SlotsIgnoreKeys => self.scheme = SlotScheme::UNORDERED,
             Edit::SlotsByOrderingKey(key) => self.scheme = SlotScheme::Ordered(key.clone()),
             Edit::OwnSlot { key, slot } => self.set_own_slot(key, *slot),
+            Edit::Resume { slot, from } => {
+                let only = SlotSet::from_iter([*slot]);
+                self.take(&only, None);
+                self.loose.add(*from, &only);
+            }
             Edit::Grant { member, epoch, slice } => self.grant(member, *epoch, slice),
             Edit::Succeed {
                 chain,

@@ -113,6 +113,11 @@ impl CursorChange {
                 e.bytes(key);
                 e.opt(slot.map(|slot| u64::from(slot.get())), Encoder::uvar);
             }
+            Edit::Resume { slot, from } => {
+                e.u8(12);
+                e.uvar(u64::from(slot.get()));
+                e.ivar(*from);
+            }
         }
     }
 
@@ -157,6 +162,10 @@ impl CursorChange {
             11 => Edit::OwnSlot {
                 key: d.bytes()?.to_vec(),
                 slot: d.opt(get_slot)?,
+            },
+            12 => Edit::Resume {
+                slot: get_slot(d)?,
+                from: d.ivar()?,
             },
             tag => {
                 return Err(CodecError::UnknownTag {

@@ -45,6 +45,7 @@
 //! | records are deleted | [`Step::save_searched`] before the log start moves. [`Divided::is_overtaken`] makes a Fetch out of range; [`Step::pass_deleted`] when the client has reset its offset |
 //! | an operator defers the backlog; it is drained | `Step::defer`; `Step::end_deferral`. Nobody may hold anything |
 //! | a key gets a brake; it has none and has caught up | `Step::set_own_slot`, at any moment |
+//! | an operator resets a suspended key | `Step::resume_key` |
 //! | an operator gives up on a record | [`Step::skip`] |
 //! | start of the program | replay; then for each divided cursor [`Live::recover`], [`SliceIds::strays`], and in the background [`Divided::recall_wanted`] and [`Step::recall`]. Until that is done the chains are blind: commits move positions, but nothing settles and nothing is released. A recovery grants, frees and expels nothing |
 //!

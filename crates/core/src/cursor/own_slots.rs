@@ -15,6 +15,7 @@ use super::change::Edit;
 use super::divided::Divided;
 use super::fault::Fault;
 use super::live::{HandedOut, Record};
+use super::offset::SliceOffset;
 use super::pieces::Pieces;
 use super::step::{Refusal, Step};
 use crate::ids::Offset;
@@ -116,6 +117,24 @@ impl Divided {
 }
 
 impl Step<'_> {
+    /// Has a key resume at an offset. Its records before that are skipped, and those from it on come again.
+    ///
+    /// # Errors
+    /// [`Refusal::NotDivided`]; [`Refusal::NotThere`] unless the key has an own slot that nobody holds;
+    /// [`Refusal::NoPosition`] if the offset does not fit a slice offset.
+    pub(crate) fn resume_key(&mut self, key: &[u8], from: Offset) -> Result<(), Refusal> {
+        let divided = self.divided()?;
+        let is_free = |slot: &Slot| divided.grantable(self.live).from_of(*slot).is_some();
+        let slot = divided
+            .scheme
+            .own_slot(key)
+            .filter(is_free)
+            .ok_or(Refusal::NotThere)?;
+        SliceOffset::new(None, from).ok_or(Refusal::NoPosition)?;
+        self.make(Edit::Resume { slot, from });
+        Ok(())
+    }
+
     /// Gives a key this own slot, in place of any that it has. With `None` it shares the slot of its hash again.
     ///
     /// # Errors

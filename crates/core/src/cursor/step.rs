@@ -242,6 +242,7 @@ impl<'a> Step<'a> {
             | Edit::Ceiling { .. }
             | Edit::Plain { .. }
             | Edit::OwnSlot { .. }
+            | Edit::Resume { .. }
             | Edit::SlotsByOffset
             | Edit::SlotsIgnoreKeys
             | Edit::SlotsByOrderingKey(_) => {}

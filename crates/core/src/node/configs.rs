@@ -291,6 +291,7 @@ impl Node {
             if let Some(before) = self.state.group_configs(id) {
                 crate::config::group::end_release(before, &mut configs);
             }
+            self.drop_end_of_suspension(id, &mut configs)?;
             super::order_trials::drop_outdated(&mut configs);
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;

@@ -5,7 +5,8 @@ use anabranch_wire::ErrorCode;
 use super::Node;
 use crate::Refused;
 use crate::config::{Scope, Values, lookup};
-use crate::data_format::{DEFERRAL, SETTINGS};
+use crate::data_format::{DEFERRAL, SETTINGS, TIMED_SUSPENSION};
+use crate::group::Brakes;
 use crate::group::deferral::{DeferralRequest, MIN_LAG_DEFAULT};
 
 impl Node {
@@ -54,6 +55,9 @@ impl Node {
 
     /// Checks that the deployment's format allows all of these settings. INVALID_CONFIG.
     pub(super) fn check_data_format(&self, configs: &Values) -> Result<(), Refused> {
+        if self.data_format < TIMED_SUSPENSION && Brakes::of(configs).next_end_ms().is_some() {
+            return self.require_data_format(TIMED_SUSPENSION, "a suspension that ends by itself");
+        }
         // An older release behaves as the default says, and tools write back the values that they have read.
         let is_default = |name: &str, value: &str| {
             let default = lookup(Scope::Group, name).and_then(|key| key.default);

@@ -1,4 +1,4 @@
-//! An operator's change of the brakes on keys, topics and partitions of a group.
+//! An operator's change of the brakes on keys, topics and partitions of a group, and the end of a suspension.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::Node;
 use crate::Refused;
 use crate::config::Values;
 use crate::group::model::braked_parts;
-use crate::group::{FileLimits, Part, PartBrake};
+use crate::group::{Brakes, FileLimits, Part, PartBrake};
 use crate::meta::{Command, Resource};
 
 impl Node {
@@ -46,6 +46,42 @@ impl Node {
         self.changed(&Resource::Group(group.to_owned()), values)
     }
 
+    /// Decides about ending the suspensions of a group and of its parts whose time is over at a wall clock.
+    ///
+    /// INVALID_CONFIG.
+    pub fn end_suspensions(&self, group: &str, now_ms: i64) -> Result<Vec<Command>, Refused> {
+        let mut values = self.state.group_configs(group).cloned().unwrap_or_default();
+        let mut brakes = Brakes::of(&values);
+        let is_over = |until_ms: Option<i64>| until_ms.is_some_and(|until_ms| until_ms <= now_ms);
+        for brake in brakes.parts.values_mut().filter(|brake| is_over(brake.until_ms)) {
+            brake.is_suspended = false;
+            brake.until_ms = None;
+        }
+        if is_over(brakes.until_ms) {
+            values.remove(Brakes::SUSPENDED);
+        }
+        braked_parts::write(group, &mut values, brakes.parts)
+            .map_err(|why| Refused::new(ErrorCode::InvalidConfig, why))?;
+        self.changed(&Resource::Group(group.to_owned()), values)
+    }
+
+    /// Removes the end of a suspension that new settings of a group lift. Fails if they set an end without one.
+    pub(super) fn drop_end_of_suspension(&self, group: &str, configs: &mut Values) -> Result<(), Refused> {
+        if !configs.contains_key(Brakes::UNTIL) || Brakes::of(configs).is_suspended {
+            return Ok(());
+        }
+        let stored = self
+            .state
+            .group_configs(group)
+            .and_then(|values| values.get(Brakes::UNTIL));
+        let end = configs.remove(Brakes::UNTIL).filter(|end| end != "0");
+        if end.is_some() && end.as_ref() != stored {
+            let message = format!("`{}` needs `{}=true`", Brakes::UNTIL, Brakes::SUSPENDED);
+            return Err(Refused::new(ErrorCode::InvalidConfig, message));
+        }
+        Ok(())
+    }
+
     /// Checks a part that gets its first brake.
     fn check_part(&self, part: &Part) -> Result<(), Refused> {
         if let Some(name) = part.topic() {
@@ -74,7 +110,6 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::Brakes;
     use crate::node::tests::{apply_all, node};
     use crate::node::{AlterConfig, AlterOp};
 
@@ -103,7 +138,40 @@ mod tests {
     fn suspension() -> PartBrake {
         PartBrake {
             is_suspended: true,
-            records_per_second: None,
+            ..PartBrake::default()
+        }
+    }
+
+    #[test]
+    fn each_suspension_ends_at_its_own_time_and_leaves_the_limits() {
+        let mut node = node(&[]);
+        set(&mut node, &ENABLED).unwrap();
+        assert!(set(&mut node, &[(Brakes::UNTIL, "20")]).is_err());
+        let timed = [
+            (Brakes::KEYS, "a=suspended@10,a=5,b=suspended@30,c=suspended"),
+            (Brakes::SUSPENDED, "true"),
+            (Brakes::UNTIL, "20"),
+        ];
+        node.set_data_format(10);
+        assert!(set(&mut node, &timed[..1]).is_err() && set(&mut node, &timed[1..]).is_err());
+        node.set_data_format(11);
+        set(&mut node, &timed).unwrap();
+        for (now_ms, keys, is_suspended, next_ms) in [
+            (9, "a=suspended@10,a=5,b=suspended@30,c=suspended", true, Some(10)),
+            (10, "a=5,b=suspended@30,c=suspended", true, Some(20)),
+            (29, "a=5,b=suspended@30,c=suspended", false, Some(30)),
+            (99, "a=5,c=suspended", false, None),
+        ] {
+            let commands = node.end_suspensions("g", now_ms).unwrap();
+            apply_all(&mut node, &commands);
+            let stored = node.group_configs("g").unwrap();
+            assert_eq!(stored[Brakes::KEYS], keys);
+            assert_eq!(stored.contains_key(Brakes::UNTIL), is_suspended);
+            assert_eq!(node.groups().brakes("g").is_suspended, is_suspended);
+            assert_eq!(
+                node.groups().suspension_ends().next().map(|(_, end)| end),
+                next_ms
+            );
         }
     }
 
@@ -177,8 +245,8 @@ mod tests {
                     (_, false) => set(&mut node, &[(Brakes::RATE, &text(""))]).unwrap(),
                     (_, true) => {
                         let brake = PartBrake {
-                            is_suspended: false,
                             records_per_second: rate,
+                            ..PartBrake::default()
                         };
                         let commands = node.set_part_brakes("g", &[(key("acme"), brake)].into(), true);
                         apply_all(&mut node, &commands.unwrap());

@@ -54,7 +54,8 @@ pub struct LogView {
 }
 
 impl LogView {
-    pub(super) fn new(log: &Log, is_read_committed: bool) -> Self {
+    /// Returns the part of a log that a reader with this isolation level gets.
+    pub fn new(log: &Log, is_read_committed: bool) -> Self {
         let stable = log.last_stable_offset();
         Self {
             key: (log.topic(), log.partition()),

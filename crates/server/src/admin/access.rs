@@ -84,7 +84,7 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         ] => vec![group(AlterConfigs)],
         ["groups", _, "brakes" | "deferral"] => vec![group(Describe)],
         ["groups", _, "suspend" | "continue" | "limit" | "defer"] => vec![group(AlterConfigs)],
-        ["groups", _, "reset" | "skip"] => vec![group(Read)],
+        ["groups", _, "reset" | "reset-key" | "skip"] => vec![group(Read)],
         ["topics", _, "messages" | "record" | "search"] => vec![topic(Read)],
         ["topics", _, "produce"] => vec![topic(Write)],
         ["topics", _, "create"] => vec![topic(Create)],

@@ -6,8 +6,11 @@
 //! - `parts` does the same for keys, topics and partitions.
 //! - `sample` finds out whether records have those keys, and which other keys a brake would hit.
 //! - `missing` finds out what may be meant by a key that none has, and `objections` words both results.
+//! - `ends` ends a suspension whose time is over, and `key_reset` moves a suspended key.
 //! - `viewer` decides who learns the names of keys.
 
+pub(crate) mod ends;
+mod key_reset;
 mod missing;
 mod objections;
 mod parts;
@@ -26,6 +29,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use tokio::time::{Instant, sleep};
 
+pub(super) use self::key_reset::reset_key;
 use self::parts::{PartChange, PartRequest};
 pub(super) use self::viewer::KeyViewer;
 use super::custody::{changes_of, store};
@@ -52,6 +56,7 @@ pub(super) fn status(broker: &Broker, viewer: &KeyViewer, group: &str) -> GroupB
         let status = GroupBrakes {
             group: group.to_owned(),
             suspended: brakes.is_suspended,
+            until_ms: brakes.until_ms,
             stopped: groups.has_stopped(group),
             stopping_members: groups.stopping_members(group).map(str::to_owned).collect(),
             records_per_second: brakes.records_per_second(),
@@ -315,10 +320,14 @@ pub(super) async fn suspend(
     body: Bytes,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     let target = target_of(&body)?;
+    let until_ms = ends::end_after(target.for_ms)?;
     if let Some(request) = PartRequest::of(&broker, &viewer, &group, target)? {
-        return request.run(PartChange::Suspend).await.map(Json);
+        return request.run(PartChange::Suspend(until_ms)).await.map(Json);
     }
-    let settings = [(Brakes::SUSPENDED, Some("true".to_owned()))];
+    let settings = [
+        (Brakes::SUSPENDED, Some("true".to_owned())),
+        (Brakes::UNTIL, until_ms.map(|ms| ms.to_string())),
+    ];
     check(&broker, &group, &settings).await?;
     let topic = topic_if_empty(&broker, &group).await?;
     let _held = prepare_suspension(&broker, &group, topic.as_deref()).await?;
@@ -335,6 +344,9 @@ pub(super) async fn end_suspension(
     body: Bytes,
 ) -> Result<Json<GroupBrakes>, Rejection> {
     let target = target_of(&body)?;
+    if target.for_ms.is_some() {
+        return Err(bad_request("`for_ms` is only for `suspend`").into());
+    }
     if let Some(request) = PartRequest::of(&broker, &viewer, &group, target)? {
         return request.run(PartChange::Continue).await.map(Json);
     }
@@ -353,6 +365,7 @@ pub(super) async fn limit(
         part: limits.part,
         parts: limits.parts,
         force: limits.force,
+        for_ms: None,
     };
     if let Some(request) = PartRequest::of(&broker, &viewer, &group, target)? {
         let Some(rate) = limits.records_per_second.filter(|_| limits.slices_max.is_none()) else {

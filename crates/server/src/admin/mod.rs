@@ -46,7 +46,7 @@
 
 pub(crate) mod access;
 mod bands;
-mod brakes;
+pub(crate) mod brakes;
 pub(crate) mod broker_info;
 pub mod checklist;
 mod custody;

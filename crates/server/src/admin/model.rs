@@ -41,7 +41,9 @@ pub use gain::Gain;
 pub use health::{GroupSign, Health, HotKey, LagHistory, LagSample, Stall};
 pub use history::{GroupHistory, HistoryEntry, OwnerResult, OwnerTerm, Owners, PartitionOwners};
 pub use messages::{DecodedText, Header, Message, Messages, Text};
-pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
+pub use offsets::{
+    KeyReset, KeyResetOrder, KeyResetStep, Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo,
+};
 pub use ordering::{FormerSplit, Ordering, RecordOrdering, TopicOrdering};
 pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 pub use queues::{QueueGroup, QueueSettings, QueueUnread, QueueWish, Queues, Unread};

@@ -146,6 +146,11 @@ fn operations() -> Vec<Operation> {
             "Reset the committed offsets of a group that is suspended or has no members, or show what that would do",
         )
         .body::<model::ResetOrder>(),
+        post::<model::KeyReset>(
+            "/api/v1/groups/{group}/reset-key",
+            "Discard or replay the records of one suspended key, or show what that would do",
+        )
+        .body::<model::KeyResetOrder>(),
         post::<model::DrillStatus>("/api/v1/groups/{group}/drill", "Carry out one action of `anabranch group drill`")
             .body::<model::DrillRequest>(),
         post::<model::Skip>("/api/v1/groups/{group}/skip", "Keep one record from a group")

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use anabranch_core::cursor::Pieces;
 use anabranch_core::elastic::Precision;
 use anabranch_core::group::{CountWanted, Counts, Topics};
 use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::ordering::SlotScheme;
 use anabranch_wire::slot::SLOTS;
 use axum::extract::{Path, Query};
 use axum::{Extension, Json};
@@ -79,24 +81,31 @@ pub(super) async fn plan(
         }
         Ok::<_, Rejection>((key, step))
     })?;
-    add_counts(broker, group, key, &mut step).await;
-    Ok(step)
-}
-
-async fn add_counts(broker: &Arc<Broker>, group: &str, key: (TopicId, i32), step: &mut ResetStep) {
-    let (topic, partition) = key;
     let ((resume, scheme), _) = broker.group_read(|groups, topics| {
         let resume = groups
             .resume_points(group, key)
-            .raised(topics.log_start(topic, partition));
+            .raised(topics.log_start(key.0, key.1));
         (resume, groups.slot_scheme(topics, group, key))
     });
+    add_counts(broker, key, &resume, &scheme, &mut step).await;
+    Ok(step)
+}
+
+/// Counts the records that a step skips and repeats of these slots, which resume at their offsets now.
+pub(super) async fn add_counts(
+    broker: &Arc<Broker>,
+    key: (TopicId, i32),
+    resume: &Pieces,
+    scheme: &SlotScheme,
+    step: &mut ResetStep,
+) {
+    let (topic, partition) = key;
     // Slots that all resume at one offset need no count by slot.
     let offsets = resume
         .iter()
         .map(|(from, _)| from)
         .chain([step.new_offset])
-        .filter(|_| resume.len() > 1);
+        .filter(|_| resume.iter().any(|(_, slots)| !slots.is_all()));
     let tasks = broker.count_tasks(offsets.map(|from| CountWanted {
         topic,
         partition,
@@ -104,7 +113,7 @@ async fn add_counts(broker: &Arc<Broker>, group: &str, key: (TopicId, i32), step
         scheme: scheme.clone(),
     }));
     let counted = count(broker, tasks).await.unwrap_or_default();
-    let counts_from = |from: Offset| counted.records_from(key, from, &scheme);
+    let counts_from = |from: Offset| counted.records_from(key, from, scheme);
     for (from, slots) in resume.iter() {
         let low = from.min(step.new_offset);
         let high = from.max(step.new_offset).min(step.log_end);

@@ -114,6 +114,7 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/release", post(super::custody::release)),
         ("/api/v1/groups/{group}/drill", post(super::drill::drill)),
         ("/api/v1/groups/{group}/reset", post(offsets::reset)),
+        ("/api/v1/groups/{group}/reset-key", post(brakes::reset_key)),
         ("/api/v1/groups/{group}/skip", post(skip::skip)),
         ("/api/v1/cluster/finalize", post(broker_info::finalize)),
         ("/api/v1/cluster/nodes/{node}/drain", post(broker_info::drain)),

@@ -269,6 +269,7 @@ mod tests {
             let mut scrape = scrape(90_000, &[limited; 6]);
             let brake = PartBrake {
                 is_suspended: false,
+                until_ms: None,
                 records_per_second: Some(1),
             };
             scrape.groups[0]

@@ -60,6 +60,10 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
     ),
     ("elastic.suspended", "the coordinator, when it assigns partitions"),
     (
+        "elastic.suspended.until.ms",
+        "the server, which ends the suspension",
+    ),
+    (
         "elastic.split.transactional",
         "the coordinator, at TxnOffsetCommit",
     ),

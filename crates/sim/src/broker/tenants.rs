@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_core::Refused;
 use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_core::group::state::Sharing;
-use anabranch_core::group::{Effects, KeyLayout, Part, PartBrake, Withheld};
+use anabranch_core::group::{Effects, KeyLayout, KeyScope, Part, PartBrake, Topics, Withheld};
 use anabranch_core::ids::Lsn;
 use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{AlterConfig, AlterOp, Node};
@@ -33,6 +33,9 @@ const PAUSE_MS_MAX: u64 = 1_000;
 /// How many of a hundred turns change something.
 const CHANGE_PERCENT: u64 = 35;
 
+/// How many of a hundred other turns reset a key, if one has stopped.
+const RESET_PERCENT: u64 = 20;
+
 /// A slot has a backlog with so many unprocessed records.
 const BACKLOG_RECORDS_MIN: usize = 10;
 
@@ -47,6 +50,8 @@ pub struct Tenancy {
     pub(crate) has_keepers: bool,
     /// Whether the operator sets brakes.
     pub(crate) has_brakes: bool,
+    /// Whether the operator also resets suspended keys.
+    pub(crate) resets_keys: bool,
     /// Whether suspensions outlast the faults, until all other records are processed.
     pub(crate) holds_suspensions: bool,
     /// Whether the run begins with twins that differ only in `elastic.keepers`.
@@ -106,6 +111,8 @@ impl Process {
                 self.set_keepers(ctx, group, rng.between(1, 3));
             } else if tenancy.has_brakes && rng.percent(CHANGE_PERCENT) {
                 self.change_part(ctx, group, &mut rng);
+            } else if tenancy.resets_keys && rng.percent(RESET_PERCENT) {
+                self.reset_key(ctx, group, &mut rng);
             }
         }
         tenancy.schedule(ctx, life);
@@ -188,6 +195,7 @@ impl Process {
             };
             let brake = PartBrake {
                 is_suspended,
+                until_ms: None,
                 records_per_second: None,
             };
             self.set_part(ctx, group, &part, brake);
@@ -213,6 +221,42 @@ impl Process {
             brake.records_per_second = Some(1 << rng.below(7));
         }
         self.set_part(ctx, group, &part, brake);
+    }
+
+    /// Moves a stopped key to the end of each partition, or to some offset of it.
+    fn reset_key(&mut self, ctx: &mut Ctx<'_>, group: &str, rng: &mut Rng) {
+        let brakes = self.node().groups().brakes(group);
+        let stopped = brakes
+            .suspended_parts()
+            .filter(|part| ctx.oracle.tenants.has_stopped(group, part));
+        let keys = Vec::from_iter(stopped.filter_map(Part::key));
+        let Some(key) = rng.pick(&keys).copied() else {
+            return;
+        };
+        let topics = self.node().partitions();
+        let cursors = self.node().groups().groups()[group].cursors.keys();
+        let offsets = BTreeMap::from_iter(cursors.map(|tp| {
+            let back = if rng.percent(40) { 0 } else { rng.below(150) };
+            let offset = topics.high_watermark(tp.0, tp.1).saturating_sub_unsigned(back);
+            (*tp, offset.max(topics.log_start(tp.0, tp.1)))
+        }));
+        for (tp, offset) in &offsets {
+            ctx.oracle.tenants.reset((group.to_owned(), *tp), key, *offset);
+        }
+        let scope = KeyScope {
+            group,
+            key,
+            partitions: &offsets.keys().copied().collect(),
+            in_kafka: &BTreeMap::new(),
+        };
+        let (result, outcome) = self.engine.group(self.group_now(ctx), |groups, topics, now| {
+            groups.reset_key(now, topics, scope, &offsets)
+        });
+        self.pass_on(outcome);
+        let key = String::from_utf8_lossy(key);
+        ctx.world.trace(format_args!(
+            "operator: {key} of {group} goes to {offsets:?}: {result:?}"
+        ));
     }
 
     /// Draws a key, mostly one that is loud or fails at times, or a topic or partition that the group subscribes to.

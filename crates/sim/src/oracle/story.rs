@@ -66,6 +66,7 @@ pub fn edit(edit: &Edit) -> String {
         Edit::SlotsByOffset => "records without a key get their slots by offset".to_owned(),
         Edit::SlotsByOrderingKey(key) => format!("records get their slots by {key}"),
         Edit::SlotsIgnoreKeys => "all records get their slots by offset".to_owned(),
+        Edit::Resume { slot, from } => format!("slot {} is reset to {from}", slot.get()),
         Edit::OwnSlot { key, slot } => {
             format!("{} has the own slot {slot:?}", String::from_utf8_lossy(key))
         }

@@ -67,6 +67,8 @@ pub struct Tenants {
     continued: BTreeMap<String, BTreeSet<Part>>,
     /// When each group has last had a command for a part, in milliseconds since the start of the run.
     commanded_ms: BTreeMap<String, u64>,
+    /// The resets of keys that the operator has asked for: the partition, the key and the offset.
+    resets: BTreeSet<(Key, Vec<u8>, i64)>,
     statuses: BTreeMap<String, Status>,
     /// Since when each group has had a member with both kinds of slots, in milliseconds since the start of the run.
     mixing_since_ms: BTreeMap<String, u64>,
@@ -96,6 +98,16 @@ impl Tenants {
         if let Some(parts) = self.stopped.get_mut(group) {
             parts.remove(part);
         }
+    }
+
+    /// Notes a command that resets a key in a partition. It need not become durable.
+    pub fn reset(&mut self, key: Key, value: &[u8], offset: i64) {
+        self.resets.insert((key, value.to_vec(), offset));
+    }
+
+    /// Returns whether the operator has asked for that.
+    pub(super) fn has_reset(&self, key: &Key, value: &[u8], offset: i64) -> bool {
+        self.resets.contains(&(key.clone(), value.to_vec(), offset))
     }
 
     /// Ends the stops that an earlier `continue` has ended only now. `node` is the durable state.

@@ -49,7 +49,7 @@ pub struct Watch<'a> {
     pub progress: &'a mut Progress,
     pub slices: &'a mut Slices,
     pub outside: &'a mut Outside,
-    pub delivery: &'a Delivery,
+    pub delivery: &'a mut Delivery,
     pub log_start: &'a LogStart,
     /// The names of the topics that Kafka has deleted.
     pub deleted_in_kafka: &'a std::collections::BTreeMap<anabranch_core::ids::TopicId, String>,
@@ -104,7 +104,7 @@ impl Oracles {
             marks: &mut self.marks,
             metadata: &mut self.metadata,
             exemptions: &mut self.exemptions,
-            delivery: &self.delivery,
+            delivery: &mut self.delivery,
             log_start: &self.log_start,
             deleted_in_kafka: &self.deleted_in_kafka,
             strangers: &self.strangers,
@@ -315,7 +315,7 @@ impl Watch<'_> {
         if !self.deleted_in_kafka.contains_key(&key.1.0) {
             named?;
         }
-        self.own_slots_edited(truth, key, edits, cursor)?;
+        let is_key_reset = self.own_slots_edited(truth, key, edits, cursor)?;
         let none = Records::default();
         let facts = Facts {
             records: truth.in_group(key).unwrap_or(&none),
@@ -347,7 +347,7 @@ impl Watch<'_> {
         let steered = self.progress.edited(key, edits, cursor, &mut causes, &facts)?;
         self.sights.extend(steered);
         self.outside
-            .durable(key, Some(cursor), self.step, steered.is_some());
+            .durable(key, Some(cursor), self.step, is_key_reset || steered.is_some());
         if is_unsplit && (must_end.is_some() || Self::is_switched_off(node, key)) {
             self.rising.had_to_unsplit(key);
         }

@@ -41,6 +41,8 @@ impl Plan {
             has_loud_keys: has_keepers || rng.percent(50),
             has_keepers,
             has_brakes: !has_keepers || rng.percent(if has_backlog { 40 } else { 75 }),
+            // The oracle of transactions expects each record's output once.
+            resets_keys: !self.groups.iter().any(|group| group.transacts),
             holds_suspensions: !has_backlog && rng.percent(50),
             has_twins: self.broker.upstream.is_none() && rng.percent(4),
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anabranch_server::admin::model::GroupBrakes;
+use anabranch_server::admin::model::{GroupBrakes, KeyReset, KeyResetOrder};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -27,6 +27,12 @@ impl AdminApi {
             Failure::failed("the broker is older than this command, and has no brakes on keys or topics")
                 .hint("nothing was changed; upgrade it first"),
         )
+    }
+
+    /// Plans the reset of a key, or carries it out.
+    pub(crate) fn reset_key(&mut self, group: &str, order: &KeyResetOrder) -> Outcome<KeyReset> {
+        self.patience = self.patience.max(TAKEOVER_TIME);
+        self.post(&format!("groups/{}/reset-key", escape(group)), order)
     }
 
     /// Sends `suspend`, `continue` or `limit`.

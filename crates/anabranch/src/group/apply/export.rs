@@ -82,6 +82,7 @@ impl Exported {
             comments.push("Left out: it is released.".to_owned());
         }
         settings.remove(Brakes::SUSPENDED);
+        settings.remove(Brakes::UNTIL);
         settings.remove(RELEASED);
         settings.retain(|name, _| !OrderSettings::RECORDED.contains(&name.as_str()));
         // The order implies it.

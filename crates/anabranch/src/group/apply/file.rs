@@ -179,7 +179,7 @@ impl Entry {
             (VOUCH, DeValue::Boolean(is_set)) => self.vouch = *is_set,
             (FORCE, DeValue::Boolean(is_set)) => self.force = *is_set,
             (VOUCH | FORCE, _) => return Err(format!("`{name}` must be true or false")),
-            (Brakes::SUSPENDED, _) => {
+            (Brakes::SUSPENDED | Brakes::UNTIL, _) => {
                 return Err(format!(
                     "`{name}` is not for a file; use `anabranch group suspend` and `anabranch group continue`"
                 ));

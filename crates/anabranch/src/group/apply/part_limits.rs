@@ -92,6 +92,7 @@ fn braked_keys(url: &AdminUrl, group: &str) -> BTreeMap<Part, PartBrake> {
     let keys = parts.into_iter().filter_map(|part| {
         let brake = PartBrake {
             is_suspended: part.suspended,
+            until_ms: None,
             records_per_second: part.records_per_second,
         };
         Some((Part::Key(key_text::parse(&part.name.key?)), brake))

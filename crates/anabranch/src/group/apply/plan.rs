@@ -118,6 +118,7 @@ impl Present {
         }
         self.keep(&mut after, RELEASED);
         self.keep(&mut after, Brakes::SUSPENDED);
+        self.keep(&mut after, Brakes::UNTIL);
         if has(own, Brakes::SUSPENDED, "true") {
             kept.push(Kept::Suspension);
         }

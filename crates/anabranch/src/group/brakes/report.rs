@@ -30,6 +30,7 @@ pub(super) fn print(brakes: &GroupBrakes, url: &AdminUrl, format: Format) -> Out
         format!("Group {group} is not suspended.")
     }];
     lines.extend(brakes.parts.iter().flat_map(|part| part_lines(group, part, url)));
+    lines.extend(brakes.ends());
     lines.extend(waiting_lines(&brakes.waiting_partitions));
     let shown = |limit: Option<u64>, none: &str| {
         limit.map_or_else(|| none.to_owned(), |most| format!("at most {most}"))

@@ -182,6 +182,7 @@ fn change() -> impl Strategy<Value = CursorChange> {
         plain().prop_map(|plain| Edit::Plain { plain }),
         Just(Edit::SlotsByOffset),
         Just(Edit::SlotsIgnoreKeys),
+        any::<i64>().prop_map(|from| Edit::Resume { slot: slot(1), from }),
         (any::<Vec<u8>>(), 0..5_000u16).prop_map(|(key, number)| Edit::OwnSlot {
             key,
             slot: Slot::new(number),

@@ -10,11 +10,12 @@ use std::collections::BTreeSet;
 
 use anabranch_wire::slot::Slot;
 
-use super::Ownership;
+use super::{Ownership, start_at};
 use crate::cursor::{Divided, Fault};
 use crate::data_format::OWN_SLOTS;
 use crate::elastic::slot_schemes::{declared_scheme, slot_scheme};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::ids::Offset;
 use crate::ordering::{Refill, SlotScheme, own_slots_near};
 
 /// Iterates over the keys that have own slots in a split.
@@ -53,6 +54,38 @@ impl Ownership {
                 self.review_own_slot(group, &siblings, &key);
             }
         }
+    }
+
+    /// Splits those of some partitions that are unsplit, each at its offset unless the group has one there. Returns the
+    /// first in which a key has no own slot all the same.
+    pub(crate) fn split_for_key(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        key: &[u8],
+        mut starts: impl Iterator<Item = (TopicPartition, Offset)>,
+    ) -> Option<TopicPartition> {
+        let lacking = starts.find(|(tp, start)| {
+            start_at(group, *tp, *start);
+            self.divide(group, *tp);
+            let split = group.view().split_cursor(*tp);
+            split
+                .and_then(|split| split.slot_scheme().own_slot(key))
+                .is_none()
+        });
+        lacking.map(|(tp, _)| tp)
+    }
+
+    /// Has a key resume at an offset of the log. It must have an own slot that no member holds.
+    pub(crate) fn move_key(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        key: &[u8],
+        to: Offset,
+    ) {
+        self.split_mut(group.id, tp).counted_lags = Default::default();
+        let result = self.edit_cursor(group, tp, |edit| edit.resume_key(key, to));
+        debug_assert_eq!(result, Some(Ok(())));
     }
 
     /// Returns the scheme of a new split. It has the own slots of a sibling that is split already.

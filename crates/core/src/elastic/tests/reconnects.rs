@@ -46,6 +46,7 @@ impl World {
     fn suspend_key(&mut self) {
         let brake = PartBrake {
             is_suspended: true,
+            until_ms: None,
             records_per_second: None,
         };
         let bench = &mut self.bench;

@@ -135,10 +135,19 @@ impl Event {
 
     /// Creates the event of offsets that a tool has committed.
     pub(crate) fn reset(topic: &str, offsets: &[(i32, Offset)]) -> Self {
+        Self::of_offsets(SET_BY_TOOL, topic, offsets)
+    }
+
+    /// Creates the event of a reset of one key. It does not name the key, which not all readers may know.
+    pub(crate) fn key_reset(topic: &str, offsets: &[(i32, Offset)]) -> Self {
+        Self::of_offsets("an operator has reset a key in", topic, offsets)
+    }
+
+    fn of_offsets(action: &str, topic: &str, offsets: &[(i32, Offset)]) -> Self {
         let named = listed(offsets, |(partition, offset)| {
             format!("{topic}-{partition} to offset {offset}")
         });
-        Self::of_topic(EventKind::Reset, topic, &format!("{SET_BY_TOOL} {named}"))
+        Self::of_topic(EventKind::Reset, topic, &format!("{action} {named}"))
     }
 
     /// Returns whether a tool has set offsets, rather than a member or the end of a split.

@@ -1,6 +1,7 @@
 //! The brakes on single keys, topics and partitions of a group, and their text in its settings.
 //!
-//! A setting is a list of `PART=suspended` and `PART=RECORDS_PER_SECOND`. Stored keys are percent-encoded. A user may
+//! A setting is a list of `PART=suspended`, `PART=suspended@END_MS` and `PART=RECORDS_PER_SECOND`.
+//! Stored keys are percent-encoded. A user may
 //! also give one in hexadecimal, as [`key_text`] writes it.
 
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ pub enum Part {
 pub struct PartBrake {
     /// Whether no member gets its records.
     pub is_suspended: bool,
+    /// When the suspension ends by itself, in milliseconds since 1970.
+    pub until_ms: Option<i64>,
     /// The most of its records that all members together get in a second; at least 1.
     pub records_per_second: Option<u64>,
 }
@@ -152,8 +155,17 @@ fn parse_entries(text: &str, part_of: impl Fn(&str) -> Result<Part, String>) -> 
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (part, value) = entry.rsplit_once('=').ok_or_else(form)?;
         let brake = parts.entry(part_of(part.trim())?).or_default();
-        if value.trim() == SUSPENDED {
-            brake.is_suspended = true;
+        if let Some(end) = value.trim().strip_prefix(SUSPENDED) {
+            let until_ms = end.strip_prefix('@').and_then(|ms| ms.parse().ok());
+            let until_ms = until_ms.filter(|until_ms| *until_ms > 0);
+            if until_ms.is_none() && !end.is_empty() {
+                return Err(form());
+            }
+            *brake = brake.with(PartBrake {
+                is_suspended: true,
+                until_ms,
+                records_per_second: None,
+            });
         } else {
             let rate = value
                 .trim()
@@ -200,7 +212,8 @@ fn text_of<'a>(parts: impl Iterator<Item = (&'a Part, &'a PartBrake)>) -> String
     let mut entries = Vec::new();
     for (part, brake) in parts {
         let name = part.encode();
-        entries.extend(brake.is_suspended.then(|| format!("{name}={SUSPENDED}")));
+        let end = brake.until_ms.map(|ms| format!("@{ms}")).unwrap_or_default();
+        entries.extend(brake.is_suspended.then(|| format!("{name}={SUSPENDED}{end}")));
         entries.extend(brake.records_per_second.map(|rate| format!("{name}={rate}")));
     }
     entries.join(",")
@@ -223,7 +236,8 @@ pub(crate) fn write(group: &str, values: &mut Values, mut parts: BrakedParts) ->
     Ok(())
 }
 
-/// Adds brakes to a group's own settings. It lifts none: of two limits the lower one holds. Fails as [`write()`] does.
+/// Adds brakes to a group's own settings. It lifts none: of two limits the lower one holds, and of two ends the later.
+/// Fails as [`write()`] does.
 pub(crate) fn append(group: &str, values: &mut Values, added: BrakedParts) -> Result<(), String> {
     let mut parts = read(values);
     for (part, added) in added {
@@ -238,8 +252,11 @@ impl PartBrake {
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         let limits = [self.records_per_second, other.records_per_second];
+        let suspensions = [self, other].into_iter().filter(|brake| brake.is_suspended);
+        let latest = suspensions.max_by_key(|brake| brake.until_ms.unwrap_or(i64::MAX));
         Self {
-            is_suspended: self.is_suspended || other.is_suspended,
+            is_suspended: latest.is_some(),
+            until_ms: latest.and_then(|brake| brake.until_ms),
             records_per_second: limits.into_iter().flatten().min(),
         }
     }
@@ -280,6 +297,7 @@ mod tests {
         parts.extend([Part::Topic("t".to_owned()), Part::Partition("t".to_owned(), 2)]);
         let brake = PartBrake {
             is_suspended: true,
+            until_ms: None,
             records_per_second: Some(10),
         };
         let mut values = Values::new();
@@ -326,6 +344,9 @@ mod tests {
         )
         .unwrap();
         assert_eq!(values[Brakes::KEYS], "a=suspended,a=7,b=5,c=2,d=1");
+        let ends = "a=suspended@9,b=suspended@9,b=suspended@8";
+        append("g", &mut values, Brakes::parts_in(Brakes::KEYS, ends)).unwrap();
+        assert_eq!(values[Brakes::KEYS], "a=suspended,a=7,b=suspended@9,b=5,c=2,d=1");
     }
 
     #[test]
@@ -334,6 +355,7 @@ mod tests {
         for (text, expected) in [
             ("t", "=suspended"),
             ("t=0", "at least 1"),
+            ("t=suspended@soon", "=suspended"),
             ("t=1,t=2", "two limits"),
             ("t:-1=suspended", "TOPIC:PARTITION"),
             ("a b=suspended", "TOPIC:PARTITION"),

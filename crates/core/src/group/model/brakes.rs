@@ -11,6 +11,7 @@ use crate::slots::SlotSet;
 
 static NONE: Brakes = Brakes {
     is_suspended: false,
+    until_ms: None,
     rate: None,
     slices_max: None,
     parts: BTreeMap::new(),
@@ -22,6 +23,8 @@ static NONE: Brakes = Brakes {
 pub struct Brakes {
     /// Whether its members are assigned nothing.
     pub is_suspended: bool,
+    /// When that ends by itself, in milliseconds since 1970.
+    pub until_ms: Option<i64>,
     /// `None` without a limit.
     pub rate: Option<RateLimit>,
     /// The most members that share a partition; `None` if the topic or the broker decides.
@@ -51,6 +54,8 @@ impl RateLimit {
 impl Brakes {
     /// The setting behind [`Self::is_suspended`].
     pub const SUSPENDED: &str = "elastic.suspended";
+    /// The setting behind [`Self::until_ms`].
+    pub const UNTIL: &str = "elastic.suspended.until.ms";
     /// The setting behind [`RateLimit::records_per_second`].
     pub const RATE: &str = "elastic.rate.records.per.second";
     /// The setting behind [`RateLimit::ahead_ms`].
@@ -70,8 +75,11 @@ impl Brakes {
         let ahead_ms = number(text(Self::AHEAD).unwrap_or(Self::AHEAD_DEFAULT));
         let rate = text(Self::RATE).and_then(number).zip(ahead_ms);
         let parts = braked_parts::read(values);
+        let is_suspended = text(Self::SUSPENDED).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let until_ms = text(Self::UNTIL).and_then(|text| text.parse().ok());
         Self {
-            is_suspended: text(Self::SUSPENDED).is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            is_suspended,
+            until_ms: until_ms.filter(|until_ms| is_suspended && *until_ms > 0),
             rate: rate.map(|(records_per_second, ahead_ms)| RateLimit {
                 records_per_second,
                 ahead_ms,
@@ -85,6 +93,18 @@ impl Brakes {
     /// Returns the rate limit in records a second, if there is one.
     pub fn records_per_second(&self) -> Option<u64> {
         self.rate.map(|rate| rate.records_per_second)
+    }
+
+    /// Returns when the next suspension of the group or a part ends by itself, in milliseconds since 1970.
+    pub fn next_end_ms(&self) -> Option<i64> {
+        let of_parts = self.parts.values().filter_map(|brake| brake.until_ms);
+        of_parts.chain(self.until_ms).min()
+    }
+
+    /// Writes the end of a suspension for people, as in `2027-01-31T12:00:00Z`.
+    pub fn end_text(until_ms: i64) -> String {
+        let time = jiff::Timestamp::from_second(until_ms / 1_000);
+        time.map_or_else(|_| format!("{until_ms} ms since 1970"), |time| time.to_string())
     }
 
     /// Returns the brakes of one part.

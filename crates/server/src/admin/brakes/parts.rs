@@ -13,7 +13,6 @@ use anabranch_core::group::{Brakes, Part, PartBrake, Withheld};
 use anabranch_core::key_text;
 use anabranch_core::meta::Command;
 use anabranch_core::node::{Node, Requested};
-use axum::http::StatusCode;
 
 use super::objections::SampleRules;
 use super::sample::KeySample;
@@ -23,7 +22,7 @@ use crate::admin::custody::store_with;
 use crate::admin::durably::unavailable;
 use crate::admin::messages::read_off_worker;
 use crate::admin::model::{BrakeTarget, BrakedPart, GroupBrakes, PartName, WaitingPartition};
-use crate::admin::routes::{Rejection, bad_request, refused};
+use crate::admin::routes::{Rejection, bad_request};
 use crate::admin::topics::no_topic;
 use crate::admin::visibility::Visibility;
 use crate::broker::Broker;
@@ -35,7 +34,8 @@ const PARTS_MAX: usize = 1_000;
 /// What a request does to its parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PartChange {
-    Suspend,
+    /// Until this wall clock in milliseconds; `None` has no end.
+    Suspend(Option<i64>),
     Continue,
     /// In records a second; `None` removes the limit.
     Limit(Option<u64>),
@@ -44,8 +44,14 @@ pub(super) enum PartChange {
 impl PartChange {
     fn applied_to(self, mut brake: PartBrake) -> PartBrake {
         match self {
-            Self::Suspend => brake.is_suspended = true,
-            Self::Continue => brake.is_suspended = false,
+            Self::Suspend(until_ms) => {
+                brake.is_suspended = true;
+                brake.until_ms = until_ms;
+            }
+            Self::Continue => {
+                brake.is_suspended = false;
+                brake.until_ms = None;
+            }
             Self::Limit(rate) => brake.records_per_second = rate,
         }
         brake
@@ -58,14 +64,14 @@ impl PartChange {
     /// Returns whether a brake has what this change sets or lifts.
     fn concerns(self, brake: PartBrake) -> bool {
         match self {
-            Self::Suspend | Self::Continue => brake.is_suspended,
+            Self::Suspend(_) | Self::Continue => brake.is_suspended,
             Self::Limit(_) => brake.records_per_second.is_some(),
         }
     }
 
     fn participle(self) -> &'static str {
         match self {
-            Self::Suspend | Self::Continue => "suspended",
+            Self::Suspend(_) | Self::Continue => "suspended",
             Self::Limit(_) => "limited",
         }
     }
@@ -96,6 +102,7 @@ pub(super) fn describe(node: &Node, viewer: &KeyViewer, group: &str, brakes: &Br
         BrakedPart {
             name: name_of(part, sees_keys),
             suspended: brake.is_suspended,
+            until_ms: brake.until_ms,
             stopped,
             waits_for: (brake.is_suspended && !stopped)
                 .then(|| awaited().or_else(|| groups.awaited_by_suspension(group)))
@@ -207,7 +214,9 @@ impl<'a> PartRequest<'a> {
         let in_kafka = broker.backend.stored_offsets(group).await;
         let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
         let topics = broker.with(|core| topics_of(core.node(), group, &in_kafka));
-        self.require_read(&topics)?;
+        if self.has_keys() {
+            self.viewer.require_read(group, &topics)?;
+        }
         let before = broker.with(|core| core.node().groups().brakes(group));
         let notes = if change.lifts() {
             self.commit(change).await?;
@@ -223,25 +232,6 @@ impl<'a> PartRequest<'a> {
 
     fn has_keys(&self) -> bool {
         self.parts.iter().any(|part| part.key().is_some())
-    }
-
-    /// Fails for a key unless the user may read all topics of the group: the response tells whether they have that key.
-    fn require_read(&self, topics: &BTreeSet<String>) -> Result<(), Rejection> {
-        let visible = &self.viewer.visible;
-        let closed = topics.iter().find(|topic| !visible.records(topic));
-        let Some(closed) = closed.filter(|_| self.has_keys()) else {
-            return Ok(());
-        };
-        let which = if visible.topic(closed) {
-            format!("the Topic {closed:?}")
-        } else {
-            "one of them".to_owned()
-        };
-        let text = format!(
-            "a brake on a key needs Read on all topics of group {:?}, and you may not Read {which}",
-            self.group
-        );
-        Err(refused(StatusCode::FORBIDDEN, "forbidden", &text).into())
     }
 
     /// Decides about the change, from the brakes of the parts as they are now.
@@ -341,7 +331,7 @@ impl<'a> PartRequest<'a> {
             broker.backend.gather_topics(group).await;
         }
         let topic = topic_if_empty(broker, group).await?;
-        if change == PartChange::Suspend {
+        if matches!(change, PartChange::Suspend(_)) {
             let _held = prepare_suspension(broker, group, topic.as_deref()).await?;
             self.commit(change).await?;
             await_takeover(broker, group).await;

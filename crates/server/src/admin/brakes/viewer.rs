@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use anabranch_core::node::Node;
 use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::admin::durably::unavailable;
 use crate::admin::records::SeesRecords;
-use crate::admin::routes::Rejection;
+use crate::admin::routes::{Rejection, refused};
 use crate::admin::state::Admin;
 use crate::admin::visibility::Visibility;
 use crate::broker::backend::KafkaOffsets;
@@ -36,6 +37,22 @@ impl FromRequestParts<Admin> for KeyViewer {
 }
 
 impl KeyViewer {
+    /// Fails unless the user may read all topics of a group: the response to a request for a key tells whether they have it.
+    pub(super) fn require_read(&self, group: &str, topics: &BTreeSet<String>) -> Result<(), Rejection> {
+        let Some(closed) = topics.iter().find(|topic| !self.visible.records(topic)) else {
+            return Ok(());
+        };
+        let which = if self.visible.topic(closed) {
+            format!("the Topic {closed:?}")
+        } else {
+            "one of them".to_owned()
+        };
+        let text = format!(
+            "a request for a key needs Read on all topics of group {group:?}, and you may not Read {which}"
+        );
+        Err(refused(StatusCode::FORBIDDEN, "forbidden", &text).into())
+    }
+
     /// Returns whether the user may read all topics of a group. If none is known, only a user without any restriction may.
     pub(super) fn sees_keys(&self, topics: &BTreeSet<String>) -> bool {
         let is_known = !topics.is_empty() || matches!(self.visible, Visibility::All);

@@ -24,6 +24,7 @@ pub(super) fn describe(health: &mut Health, brakes: GroupBrakes, limiter: Option
         ));
     }
     let has_brake = brakes.suspended || !brakes.parts.is_empty() || sentences.len() > 1;
+    sentences.extend(brakes.ends());
     sentences.extend(
         brakes
             .obstacle

@@ -1,6 +1,9 @@
 //! The brakes of a consumer group: a suspension, a rate limit, and the most members of a partition. The first two can
 //! also be on a *part* of what the group reads: a key, a topic or a partition.
 
+use std::collections::BTreeMap;
+
+use anabranch_core::group::Brakes;
 use anabranch_core::key_text;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -12,6 +15,9 @@ pub struct GroupBrakes {
     pub group: String,
     /// Whether its members are to have nothing assigned.
     pub suspended: bool,
+    /// When the suspension ends by itself, in milliseconds since 1970; absent if it does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<i64>,
     /// Whether it is suspended and no member is at work any more, so that its offsets can be reset. At a node it is
     /// also locked in Kafka.
     pub stopped: bool,
@@ -41,6 +47,24 @@ pub struct GroupBrakes {
 }
 
 impl GroupBrakes {
+    /// Returns a sentence for each time at which suspensions end by themselves.
+    pub fn ends(&self) -> Vec<String> {
+        let mut by_end = BTreeMap::<i64, Vec<String>>::new();
+        let of_parts = self.parts.iter().map(|part| (part.until_ms, part.name.text()));
+        for (until_ms, name) in of_parts.chain([(self.until_ms, "the group".to_owned())]) {
+            if let Some(until_ms) = until_ms {
+                by_end.entry(until_ms).or_default().push(name);
+            }
+        }
+        Vec::from_iter(by_end.into_iter().map(|(until_ms, names)| {
+            let end = Brakes::end_text(until_ms);
+            match &names[..] {
+                [only] => format!("The suspension of {only} ends at {end}."),
+                all => format!("The suspensions of {} parts end at {end}.", all.len()),
+            }
+        }))
+    }
+
     /// Returns why a suspended group, or a part of it, has not stopped, as a clause.
     pub fn why_not_stopped(&self, part: Option<&BrakedPart>) -> String {
         let waits_for = part.map_or(&self.waits_for, |part| &part.waits_for);
@@ -98,6 +122,9 @@ pub struct BrakedPart {
     pub name: PartName,
     /// Whether no member is to get its records.
     pub suspended: bool,
+    /// When the suspension ends by itself, in milliseconds since 1970; absent if it does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<i64>,
     /// Whether it is suspended, and no member can get its records any more. At a node the group is also locked in Kafka.
     pub stopped: bool,
     /// The members that keep it from stopping, in words; absent if none does.
@@ -133,6 +160,9 @@ pub struct BrakeTarget {
     /// Whether to suspend a key although no sampled record has it, or other keys would wait with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// After so many milliseconds the suspension ends by itself: from 1 s to 366 days. It replaces an earlier end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_ms: Option<u64>,
 }
 
 /// The response to a pause of the planner, or to its end. It can be read as [`super::Decisions`].

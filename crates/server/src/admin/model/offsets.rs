@@ -54,6 +54,44 @@ pub struct ResetOrder {
     pub execute: bool,
 }
 
+/// An admin request to reset one suspended key of a group. No other key is skipped or repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct KeyResetOrder {
+    /// A value of the group's ordering key, or else a record key: printable text, or `0x` and its bytes in hexadecimal.
+    pub key: String,
+    /// The numbers of the partitions by the name of their topic, where `null` means all of it. `None`: all that the group reads.
+    #[serde(default)]
+    pub topics: Option<BTreeMap<String, Option<Vec<i32>>>>,
+    /// Where the key goes. The positions of other slices play no part.
+    pub to: ResetTo,
+    /// Whether to do it; else only what would be done is returned.
+    #[serde(default)]
+    pub execute: bool,
+}
+
+/// What a reset of a key does, or would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct KeyReset {
+    /// Whether it was done.
+    pub executed: bool,
+    /// The partitions, in the order of their topics' names.
+    pub steps: Vec<KeyResetStep>,
+}
+
+/// What a reset does to a key in one partition. The offsets and the counts are that key's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct KeyResetStep {
+    /// Name of the topic.
+    pub topic: String,
+    /// The partition.
+    #[serde(flatten)]
+    pub step: ResetStep,
+}
+
 /// Where offsets go. An offset outside the partition is moved to its nearest end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

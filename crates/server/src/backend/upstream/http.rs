@@ -16,7 +16,7 @@ fn is_served(method: &Method, route: &str) -> bool {
             "groups",
             _,
             "split" | "merge" | "pause" | "resume" | "skip" | "enable" | "release" | "drill" | "suspend"
-            | "continue" | "limit" | "defer",
+            | "continue" | "limit" | "defer" | "reset-key",
         ]
         | ["cluster", "finalize"]
         | ["cluster", "nodes", _, "drain" | "undrain"] => true,

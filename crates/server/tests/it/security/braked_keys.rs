@@ -48,6 +48,14 @@ async fn a_key_is_braked_and_shown_only_with_read_on_the_topics() {
         "{suspended}"
     );
 
+    let reset = r#"{"key":"t002","to":"latest"}"#;
+    assert_eq!(parts(&post("reset-key", reset).await).0, 403);
+    grant(&mut admin, &[(Group, Read), (Topic, Describe)]).await;
+    assert!(post("reset-key", reset).await.contains("needs Read"));
+    grant(&mut admin, &[(Group, Read), (Topic, Read)]).await;
+    let planned = post("reset-key", reset).await;
+    assert!(planned.contains(r#""skipped_records":1,"#), "{planned}");
+
     grant(&mut admin, &without_read).await;
     for (verb, body) in [
         ("suspend", r#"{"key":"t166"}"#),

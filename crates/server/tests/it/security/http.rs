@@ -95,6 +95,7 @@ pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
         "/api/v1/groups/{group}/reset",
         &[(Group, Read), (Topic, Read)],
     ),
+    ("POST", "/api/v1/groups/{group}/reset-key", &[(Group, Read)]),
     (
         "POST",
         "/api/v1/groups/{group}/skip",

@@ -15,6 +15,7 @@ use crate::ordering::{SlotScheme, TrialState};
 
 pub(super) const SUSPENDED: PartBrake = PartBrake {
     is_suspended: true,
+    until_ms: None,
     records_per_second: None,
 };
 
@@ -251,6 +252,7 @@ fn a_limited_key_gets_a_member_of_its_own() {
     let mut incident = Incident::importing(&["t"], "uniform", 4);
     let limit = PartBrake {
         is_suspended: false,
+        until_ms: None,
         records_per_second: Some(10),
     };
     incident.brake(&loud(), limit);

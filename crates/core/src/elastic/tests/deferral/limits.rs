@@ -30,6 +30,7 @@ fn the_layout_still_moves_the_slots_of_a_split_partition_with_a_rate_limit() {
     let limit = PartBrake {
         is_suspended: false,
         records_per_second: Some(1_000),
+        until_ms: None,
     };
     incident.brake(&Part::Partition("t".to_owned(), 0), limit);
     let tp = incident.tp(0);

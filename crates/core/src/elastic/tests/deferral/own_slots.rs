@@ -9,7 +9,7 @@ use super::keys::{SUSPENDED, loud};
 use crate::group::history::TermEnd;
 use crate::group::hooks::Rebalance;
 use crate::group::step::Step;
-use crate::group::{PartBrake, Topics};
+use crate::group::{KeyNotReset, KeyScope, PartBrake, Topics};
 use crate::ids::Offset;
 
 impl Incident {
@@ -137,4 +137,72 @@ fn the_history_names_the_member_of_a_key_across_the_change_of_its_slot() {
         coordinator.histories()["g"].trace(incident.tp(0), &present, &|scheme| scheme.slot_of_value(LOUD));
     assert!(trace.terms.iter().all(|term| matches!(term.end, TermEnd::At(_))));
     assert_eq!(trace.terms.last().unwrap().member, reader);
+}
+
+impl Incident {
+    fn reset_key(&mut self, offset: Offset) -> Result<(), KeyNotReset> {
+        let tp = self.tp(0);
+        let scope = KeyScope {
+            group: "g",
+            key: LOUD,
+            partitions: &[tp].into(),
+            in_kafka: &[].into(),
+        };
+        let bench = &mut self.bench;
+        let (result, effects) =
+            bench
+                .coordinator
+                .reset_key(bench.now, &bench.topics, scope, &[(tp, offset)].into());
+        bench.take(effects);
+        result
+    }
+}
+
+#[test]
+fn a_reset_of_a_key_skips_and_repeats_only_its_records() {
+    for has_members in [true, false] {
+        let mut incident = Incident::with_neighbour(&["t"], "uniform", 1);
+        assert_eq!(incident.reset_key(FIRST), Err(KeyNotReset::NotSuspended));
+        incident.brake(&loud(), SUSPENDED);
+        assert_eq!(incident.reset_key(FIRST), Err(KeyNotReset::NotStopped));
+        if has_members {
+            incident.run(3, 0);
+        } else {
+            incident
+                .members
+                .clone()
+                .into_iter()
+                .for_each(|name| incident.leave(name));
+        }
+        incident.reset_key(FIRST + 1_000).unwrap();
+        incident.restart();
+        incident.join("e");
+        incident.brake(&loud(), PartBrake::default());
+        incident.run(30, 0);
+        let skipped = Vec::from_iter((FIRST..FIRST + 1_000).filter(|offset| incident.is_loud(*offset)));
+        assert_eq!(incident.unprocessed(), skipped);
+        assert_eq!(incident.processed.len(), 600);
+
+        incident.brake(&loud(), SUSPENDED);
+        incident.run(3, 0);
+        incident.reset_key(FIRST + 1_400).unwrap();
+        incident.brake(&loud(), PartBrake::default());
+        incident.run(15, 0);
+        let repeated = incident.processed[600..].iter().map(|(_, _, at)| at.offset());
+        assert!(repeated.eq((FIRST + 1_400..FIRST + 1_500).filter(|offset| incident.is_loud(*offset))));
+        incident.check_offsets_rise();
+        incident.bench.check_fold();
+    }
+}
+
+#[test]
+fn a_key_that_shares_its_slot_is_not_reset() {
+    let mut incident = Incident::with_neighbour(&["t"], "uniform", 1);
+    incident.bench.topics.data_format = Some(10);
+    incident.brake(&loud(), SUSPENDED);
+    incident.run(3, 0);
+    assert_eq!(
+        incident.reset_key(FIRST + 9),
+        Err(KeyNotReset::SharesSlot(incident.tp(0)))
+    );
 }
