@@ -462,7 +462,7 @@ tests:
           - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: whole, topic: t}
             exp_annotations:
               summary: "Group whole reads nothing of 2 partitions of t, because one key is suspended"
-              description: "They cannot be split, so all their keys wait. `anabranch group explain whole` has the cause and the remedy."
+              description: "They cannot be split, or have a record without its key, so all their keys wait. `anabranch group explain whole` has the cause and the remedy."
               runbook_url: docs/operate/alerts.md
 
   - name: a disk that fills up, and one that is just small

@@ -179,7 +179,7 @@ groups:
           severity: warning
         annotations:
           summary: "Group {{ $labels.consumergroup }} reads nothing of {{ $value }} partitions of {{ $labels.topic }}, because one key is suspended"
-          description: "They cannot be split, so all their keys wait. `anabranch group explain {{ $labels.consumergroup }}` has the cause and the remedy."
+          description: "They cannot be split, or have a record without its key, so all their keys wait. `anabranch group explain {{ $labels.consumergroup }}` has the cause and the remedy."
           runbook_url: docs/operate/alerts.md
 
       # last_over_time carries the alert through a restart of the broker.

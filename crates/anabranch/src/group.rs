@@ -14,6 +14,7 @@ mod disable;
 mod drill;
 mod elastic;
 mod enable;
+mod expired_offsets;
 mod history;
 mod list;
 mod redrive;

@@ -121,11 +121,14 @@ impl Sieve {
     /// Whether the record belongs to the slice.
     #[inline]
     pub fn keeps(&self, slot: Slot, offset: Offset) -> bool {
-        let is_skipped = self
-            .skipped
-            .as_ref()
-            .is_some_and(|all| all.binary_search(&offset).is_ok());
-        (self.from[slot.index()] <= offset) & (offset < self.to) & !is_skipped
+        (self.from[slot.index()] <= offset) & (offset < self.to) & !self.is_skipped(offset)
+    }
+
+    /// Returns whether the record at an offset is kept from the whole group.
+    #[inline]
+    pub fn is_skipped(&self, offset: Offset) -> bool {
+        let skipped = self.skipped.as_ref();
+        skipped.is_some_and(|all| all.binary_search(&offset).is_ok())
     }
 
     /// The offset from which on the slot belongs to the slice; [`Offset::MAX`] if it never does.

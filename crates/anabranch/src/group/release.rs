@@ -57,12 +57,12 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     let (group, id) = (&args.group, output::argument(&args.group));
     if let Some(kafka) = &args.upstream {
         let connection = connection.at(kafka.clone());
-        Admin::connect(&connection)?;
+        let admin = Admin::connect(&connection)?;
         if args.rewind {
             let rewind = connection.rewind_group(group, args.deployment.as_deref(), args.dry_run)?;
             return super::rewind::print(group, &rewind, args.dry_run, format);
         }
-        return print_unlocked(group, &connection.unlock_group(group)?, format);
+        return unlock(&connection, &admin, group, format);
     }
     let admin = url.connect_broker(false).map_err(|failure| match failure.exit {
         Exit::Unreachable => failure.hint(format!(
@@ -71,7 +71,7 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         _ => failure,
     })?;
     if admin.instance()?.is_none() {
-        return print_unlocked(group, &connection.unlock_group(group)?, format);
+        return unlock(connection, &admin, group, format);
     }
     let api = url.open()?;
     let before = api.custody(group)?;
@@ -400,6 +400,14 @@ fn print_released(
             one.member, one.host, one.topic, one.partition, one.lag
         )
     })))
+}
+
+fn unlock(connection: &Connection, kafka: &Admin, group: &str, format: Format) -> Outcome {
+    let unlocked = connection.unlock_group(group)?;
+    if unlocked.has_brakes {
+        super::expired_offsets::raise(kafka, group, format);
+    }
+    print_unlocked(group, &unlocked, format)
 }
 
 fn print_unlocked(group: &str, unlocked: &Unlocked, format: Format) -> Outcome {

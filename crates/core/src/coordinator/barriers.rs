@@ -65,6 +65,20 @@ impl Coordinator {
         barriers.ahead_of_slices(self.model().view(group), key)
     }
 
+    /// Iterates over the partitions in which all keys have to wait at a barrier, because no member can get all slots while a
+    /// key is suspended.
+    pub fn barriers_beside_suspended_keys<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> impl Iterator<Item = (TopicPartition, &'a Barrier)> {
+        let view = self.model().view(group);
+        let barriers = &self.elastic().delivery.barriers;
+        let splits = view
+            .split_cursors()
+            .filter(move |_| view.brakes().suspends_keys());
+        splits.filter_map(move |(tp, _)| Some((tp, barriers.ahead_of_slices(view, tp)?)))
+    }
+
     /// Returns whether a count needs [`crate::group::Counts::first_barriers`]: it may lead to a split of a partition that
     /// one member has, in a group that stops at records without their key.
     pub fn looks_for_barriers(&self, topics: &dyn Topics, wanted: &CountWanted) -> bool {

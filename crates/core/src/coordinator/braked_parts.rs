@@ -7,7 +7,7 @@ use anabranch_wire::slot::Slot;
 use super::Coordinator;
 use crate::config::Values;
 use crate::config::group::RELEASED;
-use crate::cursor::Fault;
+use crate::cursor::{ChainState, Fault};
 use crate::data_format::OWN_SLOTS;
 use crate::elastic::control::AdminRequest;
 use crate::elastic::enabled::{SplitModes, is_enabled, lasting_exclusion, topics_read};
@@ -48,6 +48,41 @@ impl Coordinator {
     ) -> Option<Slot> {
         let scheme = slot_scheme(self.model().view(group), topics, key);
         scheme.ordinary().slot_of_value(value)
+    }
+
+    /// Returns whether a key of a group is suspended.
+    pub fn suspends_keys(&self, group: &str) -> bool {
+        self.model().view(group).brakes().suspends_keys()
+    }
+
+    /// Counts the partitions with records in which a limit on a key waits, because its member also reads other keys there.
+    pub fn partitions_beyond_limits(&self, topics: &dyn Topics, group: &str) -> usize {
+        let view = self.model().view(group);
+        if view.brakes().limited_keys().next().is_none() {
+            return 0;
+        }
+        let letters = topics.dead_letter_topic(group);
+        let owned = view
+            .consumer()
+            .into_iter()
+            .flat_map(|consumer| consumer.owners.keys());
+        let read = owned.filter(|tp| {
+            topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1)
+                && topics
+                    .by_id(tp.0)
+                    .is_some_and(|topic| Some(topic.name) != letters)
+        });
+        let is_mixed = |tp: &&TopicPartition| {
+            let limited = view.limited_slots(**tp);
+            view.split_cursor(**tp).is_none_or(|split| {
+                let held = split
+                    .chains()
+                    .filter(|(_, chain)| chain.state() == ChainState::Held);
+                let mut slots = held.map(|(_, chain)| chain.slots());
+                slots.any(|slots| !slots.is_disjoint(&limited) && !slots.is_subset(&limited))
+            })
+        };
+        read.filter(is_mixed).count()
     }
 
     /// Returns whether so many more keys of a group can get own slots. A brake holds for a key's whole slot otherwise.
@@ -126,8 +161,13 @@ impl Coordinator {
             }
         }
         if limits && is_key && self.model().view(group).members().count() == 1 {
-            let why = "its only member reads all keys in log order, so the limit would slow all of them; start a second \
+            let why = "its only member reads all keys in log order, so the limit could not hold; start a second \
                        member, or suspend the key";
+            return Some(why.to_owned());
+        }
+        let has_one_slice = |id| topics.elastic(group, id).slices_max == 1;
+        if limits && is_key && topics_read(self.model().view(group), topics).any(has_one_slice) {
+            let why = "`elastic.slices.max` is 1, so one member reads all keys of a partition; raise that, or suspend the key";
             return Some(why.to_owned());
         }
         limits.then(|| self.rate_obstacle(topics, group)).flatten()

@@ -100,8 +100,10 @@ impl Coordinator {
             .last()
             .and_then(|last| SliceOffset::new(slice, last.offset))
         {
-            let delivery = &mut self.inner.parts_mut().1.delivery;
-            delivery.paced_records_delivered(caller.connection, key, last, records.len() as u64);
+            let (model, elastic) = self.inner.parts_mut();
+            elastic
+                .delivery
+                .paced_records_delivered(model, caller.connection, key, last, records);
         }
     }
 

@@ -7,6 +7,7 @@ use std::ops::{ControlFlow, Range};
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::ordering::{Barrier, BarrierCause, KeyCheck, MessageType, OrderingKey, slot_of};
+use anabranch_core::sieve::Sieve;
 use anabranch_wire::batch::{BatchError, BatchHeader, DecompressLimits, IndexedBatch, Record};
 use anabranch_wire::batch::{index_records, index_records_by};
 use bytes::Bytes;
@@ -133,9 +134,22 @@ fn cause_of(record: &Record<'_>, key: Option<&OrderingKey>) -> Option<BarrierCau
 }
 
 impl Opened {
+    /// Returns the first barrier to a slice from `from` on. A skipped record is none, since no member gets it.
+    pub(super) fn first_barrier_to(&self, sieve: &Sieve, mut from: Offset) -> Option<Barrier> {
+        loop {
+            let key = sieve.scheme().ordering_key();
+            let barrier = self.first_barrier(from, key, |cause| sieve.check().stops_at(cause))?;
+            if barrier.offsets.end <= from || !barrier.offsets.clone().all(|offset| sieve.is_skipped(offset))
+            {
+                return Some(barrier);
+            }
+            from = barrier.offsets.end;
+        }
+    }
+
     /// Returns the first record from `from` on whose cause is `wanted`, or the rest of a batch that cannot be opened.
     /// `key` is the ordering key that it was opened with.
-    pub(super) fn first_barrier(
+    fn first_barrier(
         &self,
         from: Offset,
         key: Option<&OrderingKey>,

@@ -217,9 +217,7 @@ impl<'a> Answer<'a> {
             }
             return;
         }
-        let first = batch.first_barrier(from, sieve.scheme().ordering_key(), |cause| {
-            sieve.check().stops_at(cause)
-        });
+        let first = batch.first_barrier_to(sieve, from);
         let Some(barrier) = first.filter(|barrier| barrier.offsets.start < self.end) else {
             return self.take(batch);
         };

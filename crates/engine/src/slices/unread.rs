@@ -34,8 +34,7 @@ pub(crate) fn search_unread(
     let mut cost = Cost::default();
     let mut barrier = None;
     let (scanned_to, halt) = walk(source, cache, way, &mut cost, |batch| {
-        let key = sieve.scheme().ordering_key();
-        let first = batch.first_barrier(query.from, key, |cause| sieve.check().stops_at(cause));
+        let first = batch.first_barrier_to(sieve, query.from);
         barrier = first.filter(|barrier| barrier.offsets.start < end);
         match barrier {
             Some(_) => ControlFlow::Break(()),

@@ -103,9 +103,14 @@ fn unlocked_custody(broker: &Broker, group: &str) -> Option<Custody> {
         .filter(|custody| custody.state != "held")
 }
 
-/// Adds why a rate limit does not hold at a node, and whether waiting helps.
+/// Adds why a rate limit does not hold, and whether waiting helps.
 fn describe_rate_limit(broker: &Broker, brakes: &Brakes, status: &mut GroupBrakes) {
     let group = &status.group;
+    let mixed = broker.with(|core| {
+        core.node()
+            .groups()
+            .partitions_beyond_limits(&core.node().partitions(), group)
+    });
     let (read, keeps_prefetched, will_drop) = broker.with(|core| {
         let groups = core.node().groups();
         (
@@ -135,6 +140,12 @@ fn describe_rate_limit(broker: &Broker, brakes: &Brakes, status: &mut GroupBrake
         };
         status.obstacle = Some(why.to_owned());
         status.limit_pending = will_drop;
+    } else if mixed > 0 {
+        status.obstacle = Some(format!(
+            "in {} a limited key shares its member with other keys, and is not limited there until it has a member of its own",
+            plural(mixed as u64, "partition")
+        ));
+        status.limit_pending = true;
     }
 }
 

@@ -18,7 +18,7 @@ use crate::broker::progress::GroupProgress;
 rows! {
     BRAKED: Gauge "anabranch_group_braked_parts" ["consumergroup", "part", "brake"] "How many parts of the kind `key`, `topic` or `partition` are `suspended` or `limited`; absent without any";
     SUSPENDED: Gauge "anabranch_group_suspended_records" ["consumergroup", "topic"] "The uncommitted records of suspended keys and partitions, and of those that wait with them; absent without any such part";
-    WITHHELD: Gauge "anabranch_group_withheld_partitions" ["consumergroup", "topic"] "Partitions in which all keys wait for a suspended one, because they cannot be split; absent without any";
+    WITHHELD: Gauge "anabranch_group_withheld_partitions" ["consumergroup", "topic"] "Partitions in which all keys wait for a suspended one, because they cannot be split or have a record without its key; absent without any";
 }
 
 /// What a group has set apart, beside the lags in its places.
@@ -46,8 +46,18 @@ impl Group {
             return;
         };
         self.apart.keepers = apart.keepers.as_ref().map(BTreeSet::len);
-        for ((topic, _), why) in &apart.withheld {
-            if let Some(topic) = node.topic_by_id(*topic).filter(|_| *why != Withheld::Suspended) {
+        let unsplit = apart
+            .withheld
+            .iter()
+            .filter(|(_, why)| **why != Withheld::Suspended);
+        let at_barriers = node.groups().barriers_beside_suspended_keys(&self.id);
+        let waiting = BTreeSet::from_iter(
+            unsplit
+                .map(|(key, _)| *key)
+                .chain(at_barriers.map(|(key, _)| key)),
+        );
+        for (topic, _) in waiting {
+            if let Some(topic) = node.topic_by_id(topic) {
                 *self.apart.withheld.entry(topic.name.clone()).or_default() += 1;
             }
         }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anabranch_core::cursor::{Cursor, Live};
+use anabranch_core::group::Topics;
 use anabranch_core::ids::{Lsn, Offset, TopicId};
 use anabranch_core::node::Node;
 use anabranch_wire::prim::Uuid;
@@ -61,6 +62,12 @@ pub(super) fn offset_for_kafka(
             split.resume(&Live::default()).highest()
         }
         _ if shard.runtime.breaks(Mutant::GuessMirrored) => groups.committed(group, key),
+        // Below the log start, a consumer with `auto.offset.reset=latest` would skip the records of all keys.
+        _ if groups.suspends_keys(group) => {
+            let log_start = node.partitions().log_start(key.0, key.1);
+            let offset = groups.resume_offset(group, key)?;
+            Some(if offset < 0 { offset } else { offset.max(log_start) })
+        }
         _ => groups.resume_offset(group, key),
     }
 }

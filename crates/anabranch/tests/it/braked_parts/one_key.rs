@@ -1,8 +1,8 @@
-//! `group reset --key`, and suspensions that end by themselves.
+//! A brake touches one key: its reset, its end, its limit, and a record without any key beside it.
 
 use serde_json::json;
 
-use super::{KEYS, Tenants, has};
+use super::{KEYS, Tenants, cli, has};
 
 #[test]
 fn a_reset_discards_or_replays_one_key_and_not_its_neighbour() {
@@ -90,4 +90,53 @@ fn a_suspension_shows_its_end_and_ends_by_itself_also_at_the_next_node() {
             "{history}"
         );
     }
+}
+
+#[test]
+fn a_record_without_a_key_is_named_and_one_skip_frees_the_others() {
+    for at_node in [false, true] {
+        let mut tenants = Tenants::start(at_node);
+        tenants.suspend_acme();
+        cli(&tenants.kafka, "produce jobs", "a stray job\n").expect(0);
+        tenants.produce();
+        tenants.work_until("the wait at the record", |tenants| {
+            cli(&tenants.broker, "group explain g", "")
+                .text()
+                .contains("jobs-0 at offset 40")
+        });
+        assert_eq!(tenants.processed.len(), 35);
+        has(
+            &tenants.run("group suspend g --key t001").expect(1).err,
+            "1 record without a key",
+        );
+        tenants.run("group skip g jobs:0 40").expect(0);
+        tenants.work_until("the other keys", |tenants| tenants.processed.len() >= 50);
+        assert_eq!(KEYS.map(|key| tenants.count(key)), [15, 15, 5, 15]);
+        tenants.continue_acme(15);
+    }
+}
+
+#[test]
+fn a_limit_slows_no_other_key_even_if_one_member_is_left() {
+    let mut tenants = Tenants::start(false);
+    tenants.join(["one", "two"]);
+    tenants.work_until("the first records", |tenants| tenants.processed.len() == 20);
+    let limit = "group limit g --key acme --records-per-second 1";
+    tenants.run("group limit g --slices-max 1").expect(0);
+    has(&tenants.run(limit).expect(1).err, "`elastic.slices.max` is 1");
+    tenants.run("group limit g --slices-max none").expect(0);
+    tenants.run(limit).expect(0);
+    tenants.members.pop().unwrap().leave().unwrap();
+    // Under the limit these would take longer than any test may.
+    cli(
+        &tenants.kafka,
+        "produce jobs --input kv",
+        &"t001:a job\n".repeat(2_000),
+    )
+    .expect(0);
+    tenants.work_until("the other key", |tenants| tenants.count("t001") == 2_005);
+    has(
+        &tenants.run("group limit g").expect(0).text(),
+        "in 1 partition a limited key shares its member",
+    );
 }

@@ -6,13 +6,14 @@
 //! A reader far beyond the group's position is another application's, if the members are seen to read elsewhere.
 //! Otherwise it may be a member that has sought there. It then counts, but never waits for the group's commits.
 //!
-//! The limit of a key applies to all records of a reader that has the key's slot. The layout gives that slot a slice of its own.
+//! The limit of a key counts the records of its slot. It holds only for a slice that has nothing but limited keys, which the
+//! layout arranges: any other would be slowed as a whole.
 
 use std::collections::BTreeMap;
 
 use super::pacer::{Demand, Grant, Moment, Pacer};
 use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch, SliceRead};
-use crate::cursor::SliceOffset;
+use crate::cursor::{Chain, Record, SliceOffset};
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupView, Model, TopicPartition};
@@ -50,13 +51,27 @@ impl Delivery {
     /// Counts the records of a response, up to `last`, against the rate limits that have granted them.
     pub(crate) fn paced_records_delivered(
         &mut self,
+        model: &Model,
         connection: Connection,
         tp: TopicPartition,
         last: SliceOffset,
-        records: u64,
+        records: &[Record],
     ) {
-        for pacer in self.pacers.values_mut().flat_map(BTreeMap::values_mut) {
-            pacer.delivered(connection, tp, last, records);
+        for (group, pacers) in &mut self.pacers {
+            for (part, pacer) in pacers {
+                let key = part.as_ref().and_then(Part::key);
+                let slot = key.and_then(|key| {
+                    model
+                        .view(group)
+                        .split_cursor(tp)?
+                        .slot_scheme()
+                        .slot_of_value(key)
+                });
+                let counted = slot.map_or(records.len(), |slot| {
+                    records.iter().filter(|record| record.slot == slot).count()
+                });
+                pacer.delivered(connection, tp, last, counted as u64);
+            }
         }
     }
 
@@ -170,7 +185,7 @@ impl Delivery {
     }
 }
 
-/// Returns whether a verdict may let records of a part through to a group.
+/// Returns whether the limit of a part holds for the records that a verdict lets through to a group.
 fn reads(group: GroupView<'_>, topics: &dyn Topics, verdict: &FetchVerdict, part: &Part) -> bool {
     let tp = verdict.request.key;
     let Some(key) = part.key() else {
@@ -178,14 +193,12 @@ fn reads(group: GroupView<'_>, topics: &dyn Topics, verdict: &FetchVerdict, part
             .by_id(tp.0)
             .is_some_and(|topic| part.covers(topic.name, tp.1));
     };
-    match (group.split_cursor(tp), &verdict.slice) {
-        (Some(split), Some(SliceFetch::Read(read))) => {
-            let slot = split.slot_scheme().slot_of_value(key);
-            let chain = split.chain(read.plan.chain);
-            chain.is_some_and(|chain| slot.is_none_or(|slot| chain.slots().contains(slot)))
-        }
-        (split, _) => split.is_none(),
-    }
+    let (Some(split), Some(SliceFetch::Read(read))) = (group.split_cursor(tp), &verdict.slice) else {
+        return false;
+    };
+    let slots = split.chain(read.plan.chain).map(Chain::slots).unwrap_or_default();
+    let slot = split.slot_scheme().slot_of_value(key);
+    slot.is_some_and(|slot| slots.contains(slot)) && slots.is_subset(&group.limited_slots(tp))
 }
 
 /// Returns the demand of a read of the log; `None` unless one of the members that are `alike` its client reads the topic.

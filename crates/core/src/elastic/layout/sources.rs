@@ -359,6 +359,7 @@ impl<'a> Sources<'a> {
         for own in siblings.iter().filter_map(|tp| goal.sides.get(tp)) {
             sides.later.insert_all(&own.later);
             sides.behind.insert_all(&own.behind);
+            sides.limited.insert_all(&own.limited);
             sides.held.insert_all(&own.held);
             sides.is_first_behind |= own.is_first_behind;
         }

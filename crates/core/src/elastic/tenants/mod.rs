@@ -195,14 +195,17 @@ impl PartitionKeys {
         sides.later.remove_all(&left);
         sides.behind.remove_all(&left);
         sides.held = sources.slots_of(tp, brakes.suspended_parts());
-        self.add(&sources.slots_of(tp, brakes.parts.keys()));
+        let braked = sources.slots_of(tp, brakes.parts.keys());
+        sides.limited = braked.difference(&sides.held);
+        self.add(&braked);
     }
 
     /// Makes slots later ones that have yet to catch up.
     fn add(&mut self, slots: &SlotSet) {
         self.sides.behind.insert_all(slots);
         self.sides.later.insert_all(slots);
-        if self.sides.later.len() > LATER_SLOTS_MAX {
+        // A limit does not hold beside another slot in its slice.
+        if self.sides.later.len() > LATER_SLOTS_MAX || !self.sides.limited.is_empty() {
             self.sides.later = self.sides.behind.clone();
         }
     }

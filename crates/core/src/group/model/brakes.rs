@@ -138,6 +138,12 @@ impl Brakes {
         self.parts.keys().filter_map(Part::key)
     }
 
+    /// Iterates over the keys that have a rate limit, and are not suspended.
+    pub(crate) fn limited_keys(&self) -> impl Iterator<Item = &[u8]> {
+        let limited = self.parts.iter().filter(|(_, brake)| !brake.is_suspended);
+        limited.filter_map(|(part, _)| part.key())
+    }
+
     /// Returns whether the group or a part of it has a rate limit.
     pub fn limits_any(&self) -> bool {
         self.limits().next().is_some()
@@ -199,7 +205,15 @@ impl<'a> GroupView<'a> {
 
     /// Returns the slots of a split partition that no member may get, because their keys are suspended.
     pub(crate) fn suspended_slots(self, tp: TopicPartition) -> SlotSet {
-        let keys = self.brakes().suspended_parts().filter_map(Part::key);
+        self.slots_of(tp, self.brakes().suspended_parts().filter_map(Part::key))
+    }
+
+    /// Returns the slots of a split partition that have the keys with a rate limit.
+    pub(crate) fn limited_slots(self, tp: TopicPartition) -> SlotSet {
+        self.slots_of(tp, self.brakes().limited_keys())
+    }
+
+    fn slots_of(self, tp: TopicPartition, keys: impl Iterator<Item = &'a [u8]>) -> SlotSet {
         keys.filter_map(|key| self.split_cursor(tp)?.slot_scheme().slot_of_value(key))
             .collect()
     }

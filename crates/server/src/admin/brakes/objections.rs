@@ -47,21 +47,23 @@ impl SampleRules {
             objections.push(("not-sampled", text.to_owned()));
         }
         objections.extend(self.missing_text(sample).map(|text| ("unseen-key", text)));
+        if sample.keyless_records > 0 {
+            let text = format!(
+                "the sample has {} without a key, and the other keys of a partition {verb} wait at such a record until each {} key has passed it, \
+                 unless the group is enabled with --accept missing-keys",
+                plural(sample.keyless_records, "record"),
+                self.participle
+            );
+            objections.push(("missing-keys", text));
+        }
         let code = objections.first().map(|(code, _)| *code);
-        let mut notes = Vec::from_iter(objections.into_iter().map(|(_, text)| text));
+        let notes = Vec::from_iter(objections.into_iter().map(|(_, text)| text));
         if let Some(code) = code.filter(|_| !self.is_forced) {
             let text = format!(
                 "{}. Nothing was changed; --force, or \"force\": true, goes on",
                 notes.join("; ")
             );
             return Err(refused(StatusCode::CONFLICT, code, &text).into());
-        }
-        if sample.keyless_records > 0 {
-            notes.push(format!(
-                "the sample has {} without a key, and the other keys of a partition wait at such a record until each {} key has passed it",
-                plural(sample.keyless_records, "record"),
-                self.participle
-            ));
         }
         Ok(notes)
     }

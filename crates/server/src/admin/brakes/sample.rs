@@ -10,7 +10,7 @@ use anabranch_advice::survey::{SAMPLE_BYTES, SAMPLE_TIME};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::Offset;
 use anabranch_core::node::Node;
-use anabranch_core::ordering::{OrderingKey, slot_of};
+use anabranch_core::ordering::{BarrierCause, OrderingKey, slot_of};
 use anabranch_wire::batch::Record;
 use anabranch_wire::slot::{Slot, slot_of_key};
 
@@ -40,7 +40,7 @@ pub(super) struct KeySample {
     pub(super) missing: MissingKeys,
     /// The other keys in the slot of each key that has any.
     pub(super) neighbours: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
-    /// The number of sampled records that have no key, in topics without an ordering key.
+    /// The number of sampled records that lack their key or ordering key, where the other keys would wait at those.
     pub(super) keyless_records: u64,
     /// Whether a partition could not be read.
     pub(super) has_failed: bool,
@@ -51,6 +51,8 @@ struct SampledLog {
     topic: String,
     reader: LogReader,
     order_by: Option<OrderingKey>,
+    /// Whether a record without its key keeps its order with all others.
+    stops_without_key: bool,
     /// Where reads begin, the most telling first.
     starts: Vec<Offset>,
     read: Vec<Range<Offset>>,
@@ -63,7 +65,10 @@ impl SampledLog {
         Vec::from_iter(partitions.filter_map(|tp| {
             let reader = LogReader::of(node, tp)?;
             let committed = node.groups().committed(group, tp).or(in_kafka.get(&tp).copied());
+            let scheme = node.groups().slot_scheme(&node.partitions(), group, tp);
+            let check = node.groups().key_check(&node.partitions(), group, tp.0, &scheme);
             Some(Self {
+                stops_without_key: check.stops_at(&BarrierCause::NoKey),
                 starts: starts(reader.start..reader.last_stable, committed),
                 topic: node.topic_by_id(tp.0)?.name.clone(),
                 reader,
@@ -172,7 +177,7 @@ impl KeySample {
                         }
                     }
                 }
-                None if order_by.is_none() => self.keyless_records += 1,
+                None if log.stops_without_key => self.keyless_records += 1,
                 _ => {}
             }
             ControlFlow::Continue(())

@@ -180,6 +180,7 @@ impl Barriers {
             let lowest = ownership.positions(view).lowest(tp);
             for barrier in counted(tp, &scheme) {
                 if Some(barrier.offsets.end) >= lowest
+                    && !is_skipped(view, tp, &barrier)
                     && check_of(group, ownership, tp).stops_at(&barrier.cause)
                 {
                     self.note_message(view.id, tp, &scheme, &barrier);
@@ -196,7 +197,9 @@ impl Barriers {
             let start = topics.log_start(tp.0, tp.1);
             let lowest = ownership.positions(view).lowest(tp).unwrap_or(start).max(start);
             let holds = |barrier: &Barrier| {
-                check.stops_at(&barrier.cause) && barrier.offsets.start < topics.log_end(tp.0, tp.1)
+                check.stops_at(&barrier.cause)
+                    && !is_skipped(view, tp, barrier)
+                    && barrier.offsets.start < topics.log_end(tp.0, tp.1)
             };
             // A client may commit a record when it begins it, so only a later commit shows that a barrier is done.
             state
@@ -273,6 +276,10 @@ impl PartitionBarriers {
 fn check_of(group: &GroupEdit<'_, '_>, ownership: &Ownership, tp: TopicPartition) -> KeyCheck {
     let scheme = slot_scheme(group.view(), group.topics(), tp);
     key_check(group.id, group.topics(), ownership, tp.0, &scheme)
+}
+
+fn is_skipped(group: GroupView<'_>, tp: TopicPartition, barrier: &Barrier) -> bool {
+    group.first_unskipped(tp, barrier.offsets.start) >= barrier.offsets.end
 }
 
 fn is_shared(group: GroupView<'_>, tp: TopicPartition) -> bool {

@@ -12,6 +12,8 @@ pub(crate) struct KeySides {
     pub(crate) later: SlotSet,
     /// Those of `later` that have yet to catch up.
     pub(crate) behind: SlotSet,
+    /// Those of `later` whose keys have a rate limit. They take little of a member's time.
+    pub(crate) limited: SlotSet,
     /// For nobody.
     pub(crate) held: SlotSet,
     /// Whether the keepers' slots have a backlog too, which all keepers are to share.
@@ -23,6 +25,10 @@ impl KeySides {
     pub(crate) fn first(&self) -> SlotSet {
         SlotSet::all().difference(&self.later).difference(&self.held)
     }
+
+    fn unlimited(&self) -> SlotSet {
+        self.later.difference(&self.limited)
+    }
 }
 
 /// The subscribers of a topic by their role.
@@ -31,6 +37,8 @@ pub(super) struct Members<'a> {
     pub(super) others: Vec<&'a MemberId>,
     /// Whether a member has yet to change its role.
     pub(super) is_vacant: bool,
+    /// How many of the others read only limited keys; 0 if they are not told apart.
+    pub(super) for_limited: usize,
 }
 
 impl Problem<'_> {
@@ -43,15 +51,35 @@ impl Problem<'_> {
             .partitions
             .iter()
             .filter(|(tp, _)| pool.topics.contains(&tp.0));
-        let counts =
-            Vec::from_iter(own.filter_map(|(_, partition)| Some(partition.keys.as_ref()?.later.len())));
+        let sides = Vec::from_iter(own.filter_map(|(_, partition)| partition.keys.as_ref()));
         let members = pool.members.len();
-        let others = match (*counts.iter().max()?, self.keepers) {
+        let others = match (sides.iter().map(|sides| sides.later.len()).max()?, self.keepers) {
             (0, _) => return Some(members),
             (most, 0) => most.min(members / 2),
-            (_, keepers) => counts.iter().sum::<usize>().min(members.saturating_sub(keepers)),
+            (_, keepers) => {
+                let unlimited: usize = sides.iter().map(|sides| sides.unlimited().len()).sum();
+                // One member reads a limited key in all partitions.
+                let limited = sides
+                    .iter()
+                    .map(|sides| sides.limited.len())
+                    .max()?
+                    .min(members / 2);
+                (unlimited + limited).min(members.saturating_sub(keepers))
+            }
         };
         Some(members - others.max(1))
+    }
+
+    /// Returns how many of so many others read only limited keys, which would keep a loud key waiting or lose their limit.
+    pub(super) fn readers_of_limited(&self, others: usize) -> usize {
+        let sides = self
+            .partitions
+            .values()
+            .filter_map(|partition| partition.keys.as_ref());
+        let has_unlimited = sides.clone().any(|sides| !sides.unlimited().is_empty());
+        let most = sides.map(|sides| sides.limited.len()).max();
+        most.filter(|_| has_unlimited)
+            .map_or(0, |most| most.min(others / 2))
     }
 
     /// Returns how many keepers are to share a partition: enough that each has work, and no fewer than do already.
@@ -80,6 +108,7 @@ pub(super) fn lots<'a>(
         keepers,
         others,
         is_vacant,
+        for_limited,
     } = members;
     let open = SlotSet::all().difference(&sides.held);
     let subscribers = [keepers.as_slice(), &others].concat();
@@ -102,21 +131,38 @@ pub(super) fn lots<'a>(
     }
     let first_width = first_width.min(partition.width - 1);
     let mut lots = vec![lot(sides.first(), keepers, first_width)];
-    // Slots share a lot only if more members could otherwise share the partition than may.
     let room = partition.width - first_width;
-    let count = if others.len() > room { room } else { usize::MAX };
-    let mut parts = vec![SlotSet::empty(); sides.later.len().min(count)];
-    for (index, slot) in (0..parts.len()).cycle().zip(sides.later.iter()) {
-        parts[index].insert(slot);
-    }
-    lots.extend(parts.into_iter().map(|slots| {
-        // A slot that has caught up stays where it is.
-        let is_behind = !slots.is_disjoint(&sides.behind);
-        Lot {
-            may_even: is_behind,
-            is_counted: is_behind,
-            ..lot(slots, others.clone(), 1)
+    let (of_unlimited, of_limited) = others.split_at(others.len() - for_limited);
+    let unlimited = sides.unlimited();
+    let limited_room = match (sides.limited.is_empty(), unlimited.is_empty()) {
+        (true, _) => 0,
+        (false, true) => room,
+        (false, false) => room / 2,
+    };
+    let kinds = if for_limited == 0 || (limited_room == 0 && !sides.limited.is_empty()) {
+        vec![(&sides.later, others.as_slice(), room)]
+    } else {
+        vec![
+            (&unlimited, of_unlimited, room - limited_room),
+            (&sides.limited, of_limited, limited_room),
+        ]
+    };
+    for (slots, readers, room) in kinds {
+        // Slots share a lot only if more members could otherwise share the partition than may.
+        let count = if readers.len() > room { room } else { usize::MAX };
+        let mut parts = vec![SlotSet::empty(); slots.len().min(count)];
+        for (index, slot) in (0..parts.len()).cycle().zip(slots.iter()) {
+            parts[index].insert(slot);
         }
-    }));
+        lots.extend(parts.into_iter().map(|slots| {
+            // A slot that has caught up stays where it is.
+            let is_behind = !slots.is_disjoint(&sides.behind);
+            Lot {
+                may_even: is_behind,
+                is_counted: is_behind,
+                ..lot(slots, readers.to_vec(), 1)
+            }
+        }));
+    }
     lots
 }

@@ -176,6 +176,7 @@ impl Problem<'_> {
         let is_vacant = roles.vacant_topics.contains(&tp.0);
         if let Some(sides) = &partition.keys {
             let members = key_lots::Members {
+                for_limited: self.readers_of_limited(others.len()),
                 keepers,
                 others,
                 is_vacant,

@@ -21,7 +21,7 @@ impl Incident {
     }
 
     /// Returns the offsets of the first partition that no member has processed.
-    pub(super) fn unprocessed(&self) -> Vec<Offset> {
+    pub(super) fn left_over(&self) -> Vec<Offset> {
         let tp = self.tp(0);
         let processed = self.processed.iter().filter(|(_, of, _)| *of == tp);
         let done = BTreeSet::from_iter(processed.map(|(_, _, at)| at.offset()));
@@ -38,9 +38,9 @@ impl Incident {
 
     #[track_caller]
     fn check_only_the_key_waits(&self) {
-        let unprocessed = self.unprocessed();
-        assert!(!unprocessed.is_empty());
-        assert!(unprocessed.iter().all(|offset| self.is_loud(*offset)));
+        let left = self.left_over();
+        assert!(!left.is_empty());
+        assert!(left.iter().all(|offset| self.is_loud(*offset)));
     }
 }
 
@@ -75,14 +75,15 @@ fn a_brake_of_format_10_holds_the_whole_slot_until_the_format_is_raised() {
     let mut incident = Incident::with_neighbour(&["t"], "uniform", 1);
     incident.bench.topics.data_format = Some(10);
     incident.brake(&loud(), SUSPENDED);
+    incident.beat();
     incident.run(25, 0);
     assert_eq!(incident.own_slots(), [None]);
-    assert_eq!(incident.unprocessed().len(), 1_350 + 75);
+    assert_eq!(incident.left_over().len(), 1_350 + 75);
 
     incident.bench.topics.data_format = None;
     incident.run(25, 0);
     assert!(incident.has_stopped(&loud()));
-    assert_eq!(incident.unprocessed().len(), 1_350);
+    assert_eq!(incident.left_over().len(), 1_350);
     incident.check_only_the_key_waits();
     incident.brake(&loud(), PartBrake::default());
     incident.finish_keys();
@@ -166,6 +167,7 @@ fn a_reset_of_a_key_skips_and_repeats_only_its_records() {
         incident.brake(&loud(), SUSPENDED);
         assert_eq!(incident.reset_key(FIRST), Err(KeyNotReset::NotStopped));
         if has_members {
+            incident.beat();
             incident.run(3, 0);
         } else {
             incident
@@ -180,7 +182,7 @@ fn a_reset_of_a_key_skips_and_repeats_only_its_records() {
         incident.brake(&loud(), PartBrake::default());
         incident.run(30, 0);
         let skipped = Vec::from_iter((FIRST..FIRST + 1_000).filter(|offset| incident.is_loud(*offset)));
-        assert_eq!(incident.unprocessed(), skipped);
+        assert_eq!(incident.left_over(), skipped);
         assert_eq!(incident.processed.len(), 600);
 
         incident.brake(&loud(), SUSPENDED);
@@ -205,4 +207,42 @@ fn a_key_that_shares_its_slot_is_not_reset() {
         incident.reset_key(FIRST + 9),
         Err(KeyNotReset::SharesSlot(incident.tp(0)))
     );
+}
+
+const LIMITED: PartBrake = PartBrake {
+    is_suspended: false,
+    until_ms: None,
+    records_per_second: Some(1),
+};
+
+#[test]
+fn a_limited_key_takes_one_member_however_few_keepers_are_asked_for() {
+    let mut incident = Incident::with_neighbour(&["t"], "uniform", 3);
+    incident.bench.topics.keepers = 1;
+    incident.brake(&loud(), LIMITED);
+    incident.wait(3);
+    let [limited, quiet] = incident.readers_during(2);
+    assert_eq!([limited.len(), quiet.len()], [1, 3]);
+    assert!(limited.is_disjoint(&quiet));
+}
+
+#[test]
+fn a_limit_waits_visibly_while_its_key_is_read_with_others() {
+    let mut incident = Incident::with_neighbour(&["t"], "uniform", 2);
+    let mixed = |incident: &Incident| {
+        incident
+            .bench
+            .coordinator
+            .partitions_beyond_limits(&incident.bench.topics, "g")
+    };
+    assert_eq!(mixed(&incident), 0);
+    incident.brake(&loud(), LIMITED);
+    assert_eq!(mixed(&incident), 2);
+    incident.wait(3);
+    assert_eq!(mixed(&incident), 0);
+    for name in ["b", "c", "d"] {
+        incident.leave(name);
+    }
+    incident.wait(5);
+    assert_eq!(mixed(&incident), 2);
 }

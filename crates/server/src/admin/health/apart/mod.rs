@@ -20,9 +20,6 @@ use keys::SlotApart;
 
 const CONDITION: &str = "set-apart";
 
-const AT_BARRIER: &str = "All keys of a partition wait at a record without its key, which keeps its order with a suspended \
-    key's earlier records. `anabranch group continue --key` ends that, and so does `anabranch group skip` for the record.";
-
 /// What the sender of a request may see.
 pub(super) struct Viewer<'a> {
     pub(super) visible: &'a Visibility,
@@ -65,7 +62,6 @@ impl Report {
             ..Self::default()
         };
         let document = &mut report.document;
-        let mut is_at_barrier = false;
         let reading = GroupProgress::new(node, group, now);
         for progress in reading.all(in_kafka) {
             if progress.basis.is_read() && viewer.visible.topic(&progress.topic.name) {
@@ -73,8 +69,6 @@ impl Report {
                 document.quiet_records += lag.quiet;
                 document.slowed_records += lag.slowed();
                 document.suspended_records += lag.suspended;
-                let barrier = node.groups().barrier_ahead(group, progress.key());
-                is_at_barrier |= lag.is_held && lag.quiet > 0 && barrier.is_some();
             }
         }
         report.has_slowed |= document.slowed_records > 0;
@@ -89,7 +83,7 @@ impl Report {
         document.warnings = partitions::waiting_whole(node, group, apart, viewer.visible);
         document
             .warnings
-            .extend(is_at_barrier.then(|| AT_BARRIER.to_owned()));
+            .extend(partitions::at_barriers(node, group, viewer.visible));
         let parts = apart.brakes.suspended_parts().filter(is_visible);
         let topics = node.partitions();
         let mut awaited =

@@ -86,3 +86,25 @@ pub(super) fn waiting_whole(
         )
     }))
 }
+
+/// Returns a sentence on the records without a key at which partitions wait for a suspended key, with its remedy.
+pub(super) fn at_barriers(node: &Node, group: &str, visible: &Visibility) -> Option<String> {
+    let barriers = node.groups().barriers_beside_suspended_keys(group);
+    let places = Vec::from_iter(barriers.filter_map(|((topic, partition), barrier)| {
+        let topic = node
+            .topic_by_id(topic)
+            .filter(|topic| visible.topic(&topic.name))?;
+        Some(format!(
+            "{}-{partition} at offset {}",
+            topic.name, barrier.offsets.start
+        ))
+    }));
+    (!places.is_empty()).then(|| {
+        format!(
+            "All keys of a partition wait at a record without its key, which keeps its order with a suspended key's earlier \
+             records: {}. `anabranch group skip` discards such a record and frees them, and `anabranch group continue --key` \
+             frees them without that.",
+            list(&places)
+        )
+    })
+}
