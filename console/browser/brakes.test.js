@@ -78,9 +78,16 @@ test("a key and a partition are braked, listed and lifted, and a dialog sends on
   await button("Suspend").click();
   await dialog.getByText('key "t002" is in none of').waitFor();
   await page.getByLabel("Also if no sampled record").check();
-  assert.match(await dialog.locator(".command").textContent(), /^anabranch group suspend tenants --key t002 --force --admin/);
-  assert.deepEqual(await submit("Suspend"), { key: "t002", force: true });
-  await panel.getByRole("row", { name: /key "t002".*suspended/ }).waitFor();
+  await page.getByLabel("Minutes until it ends").fill("30");
+  assert.match(await dialog.locator(".command").textContent(), /^anabranch group suspend tenants --key t002 --force --for 30m --admin/);
+  assert.deepEqual(await submit("Suspend"), { key: "t002", force: true, for_ms: 1_800_000 });
+  await panel.getByRole("row", { name: /key "t002".*suspended until/ }).waitFor();
+
+  await button('Reset: key "t002"').click();
+  await page.getByLabel("Reset to").selectOption("latest");
+  await button("Dry run").click();
+  await dialog.getByRole("row", { name: "jobs-1 0 2 0 0" }).waitFor();
+  assert.deepEqual(await submit("Reset key"), { key: "t002", to: "latest", execute: true });
 
   await button("Limit…").click();
   await page.getByLabel("Members for a partition").fill("2");

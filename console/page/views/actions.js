@@ -10,6 +10,7 @@ import { say } from "../lib/names.js";
 import { button, field, select, toast } from "../lib/parts.js";
 import { fixedTable } from "../lib/table.js";
 import { stillSuspended } from "./brakes.js";
+import { targetFields } from "./resets.js";
 
 /** Tells the planner to leave a group alone, or to go on. `brakes` are the group's, if it has any. */
 export async function setPaused(app, group, paused, brakes) {
@@ -82,14 +83,6 @@ function outcomes(decisions, owners, verb) {
   return lines.length > 0 ? lines : [h("p", { class: "quiet" }, NOTHING_TO_DO[verb])];
 }
 
-const TARGETS = [
-  ["earliest", "the earliest offset"],
-  ["latest", "the latest offset"],
-  ["offset", "an offset"],
-  ["time_ms", "a time"],
-  ["shift_by", "the current offset plus"],
-];
-
 /** Sets committed offsets, after showing what that does. It also offers the topics in which the group has none. */
 export async function resetDialog(app, name) {
   const offsets = await prepared(get(["groups", name, "offsets"]));
@@ -97,22 +90,20 @@ export async function resetDialog(app, name) {
   const committed = new Set(offsets.places.map((place) => place.topic));
   const topics = [...new Set([...committed, ...app.topics()])];
   const dry = dryRun({
-    request: () => ({ topic: topic.value, partitions: text.partitions(partitions.value), to: target(to.value, value.value) }),
+    request: () => ({ topic: topic.value, partitions: text.partitions(partitions.value), to: to.target() }),
     ask: (request) => ask(["groups", name, "reset"], request, askToken),
-    show: (plan) => [to.value === "offset" ? text.offset(value.value).note : "", steps(plan.steps)],
+    show: (plan) => [to.note(), steps(plan.steps)],
   });
   const topic = select(topics.map((one) => [one, committed.has(one) ? one : `${one} (no committed offset)`]));
   const partitions = h("input", { placeholder: "all", class: "small" });
-  const to = select(TARGETS, { on: { input: kind } });
-  const value = h("input", { class: "small" });
-  const valueField = field("Value", value);
+  const to = targetFields();
   const preview = button("Dry run", () => dry.make());
   const moved = () => dry.shown()?.plan.steps.filter((step) => step.current !== step.new_offset || step.repeated_records > 0).length;
   formDialog({
     title: `Reset offsets of ${name}`,
     content: [
       h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again, or its suspension ends. A dry run shows them first."),
-      h("div", { class: "fields", on: { input: dry.discard } }, field("Topic", topic), field("Partitions", partitions), field("Reset to", to), valueField),
+      h("div", { class: "fields", on: { input: dry.discard } }, field("Topic", topic), field("Partitions", partitions), ...to.elements),
       topics.length === 0 ? h("p", { class: "quiet" }, "There are no topics.") : dry.element,
     ],
     buttons: [preview],
@@ -130,27 +121,7 @@ export async function resetDialog(app, name) {
     },
   });
 
-  function kind() {
-    const isTime = to.value === "time_ms";
-    valueField.hidden = ["earliest", "latest"].includes(to.value);
-    value.type = isTime ? "datetime-local" : "text";
-    value.step = "1";
-    value.classList.toggle("small", !isTime);
-  }
-
-  kind();
   preview.disabled = topics.length === 0;
-}
-
-function target(kind, value) {
-  if (kind === "earliest" || kind === "latest") return kind;
-  if (value === "") throw new Error("enter a value to reset to");
-  if (kind === "time_ms") return { time_ms: new Date(value).getTime() };
-  if (kind === "offset") return { offset: text.offset(value).value };
-  const [, sign, digits] = /^\s*([-−+]?)(.*)$/.exec(value);
-  const records = Number(text.wholeNumber(digits) ?? NaN);
-  if (!Number.isSafeInteger(records)) throw new Error(`"${value}" is not a number of records; enter one such as -500`);
-  return { shift_by: sign === "" || sign === "+" ? records : -records };
 }
 
 function steps(all) {

@@ -4,13 +4,14 @@ import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog, isChanged } from "../lib/dialog.js";
 import { attribute, h, text as put } from "../lib/dom.js";
-import { plural } from "../lib/format.js";
+import { plural, stamp } from "../lib/format.js";
 import { say } from "../lib/names.js";
 import { button, field, panel, select, toast, wholeNumberInput, wholeNumberOf } from "../lib/parts.js";
 import { fixedTable } from "../lib/table.js";
+import { resetKeyDialog } from "./resets.js";
 
 /** @typedef {{ key?: string, topic?: string, partition?: number }} PartName Without any field it is the whole group, or in a response a hidden key. */
-/** @typedef {PartName & { suspended: boolean, stopped: boolean, waits_for?: string, records_per_second: number | null }} BrakedPart */
+/** @typedef {PartName & { suspended: boolean, stopped: boolean, until_ms?: number, waits_for?: string, records_per_second: number | null }} BrakedPart */
 /** @typedef {{ topic: string, partition: number, reason: string }} WaitingPartition */
 /**
  * @typedef {object} Brakes
@@ -26,6 +27,9 @@ const SUSPENDS = "Its members finish the records in work, and stay in the group 
 const SUSPENDS_PART = "Its members finish the records in work, and then get all records but these. No committed offset passes them.";
 const CONTINUES = "Its members get the records again, and resume at the committed offsets. To spare what they share, set a limit first.";
 const LIMITS = "The rate is for all members together. Those that have prefetched far more revoke their partitions once. Clearing a field removes its limit.";
+
+/** The longest suspension that ends by itself: 366 days. */
+const MINUTES_MAX = 366 * 24 * 60;
 
 /** The most parts that a sentence names. */
 const NAMED_MAX = 8;
@@ -112,13 +116,20 @@ function partFields(onChange, chosenKey) {
 export function suspendDialog(group, key) {
   const effect = h("p", {}, key == null ? SUSPENDS : SUSPENDS_PART);
   const fields = partFields(() => { effect.textContent = fields.isGroup() ? SUSPENDS : SUSPENDS_PART; }, key);
+  const minutes = wholeNumberInput({ min: 1, max: MINUTES_MAX, placeholder: "no end" });
+
+  function request() {
+    const time = wholeNumberOf(minutes);
+    return { ...fields.target(), for_ms: time == null ? undefined : time * 60_000 };
+  }
+
   formDialog({
     title: `Suspend ${group}`,
-    content: [...fields.elements, effect],
+    content: [...fields.elements, field("Minutes until it ends", minutes), effect],
     verb: "Suspend",
-    command: () => cli.suspension(group, "suspend", fields.target()),
+    command: () => cli.suspension(group, "suspend", request()),
     async submit() {
-      const target = fields.target();
+      const target = request();
       await send(group, "suspend", target, () => `Suspending ${subject(group, target)}. This page shows when its members have stopped.`);
     },
   });
@@ -260,8 +271,13 @@ function partRows(group, brakes, part) {
   }
   const rows = [];
   if (part.suspended) {
-    const state = part.stopped ? "suspended" : `being suspended${part.waits_for ? `: ${part.waits_for}. Restart members that no longer poll.` : ""}`;
+    const end = part.until_ms == null ? "" : ` until ${stamp(part.until_ms).slice(0, -4)}`;
+    const state = part.stopped ? `suspended${end}` : `being suspended${part.waits_for ? `: ${part.waits_for}. Restart members that no longer poll.` : ""}`;
     rows.push(row(state, "Continue", () => continueDialog(group, brakes, [nameOf(part)])));
+  }
+  const { key } = part;
+  if (part.stopped && key != null) {
+    rows.push(row("its records can be discarded or replayed", "Reset", () => resetKeyDialog(group, key, name)));
   }
   if (part.records_per_second != null) {
     rows.push(row(`at most ${plural(part.records_per_second, "record")} a second`, "Remove limit", () => removeLimitDialog(group, nameOf(part))));

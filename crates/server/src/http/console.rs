@@ -76,6 +76,7 @@ static FILES: LazyLock<Vec<File>> = files! {
     "/console/lib/upstream.js" SCRIPT "lib/upstream.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
     "/console/views/brakes.js" SCRIPT "views/brakes.js";
+    "/console/views/resets.js" SCRIPT "views/resets.js";
     "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/checklist.js" SCRIPT "views/checklist.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
