@@ -122,7 +122,7 @@ fn overview() -> String {
 }
 
 fn of_command(words: &[String]) -> Outcome {
-    let mut root = Cli::command();
+    let mut root = command_groups::with_group_help(Cli::command());
     root.build();
     let mut command = &mut root;
     for word in words {

@@ -12,7 +12,10 @@ use clap::{Command, CommandFactory};
 use crate::cli::Cli;
 
 /// Each heading, and the commands under it.
-const GROUPS: &[(&str, &[&str])] = &[
+type Tasks = &'static [(&'static str, &'static [&'static str])];
+
+/// The tasks of the program.
+const GROUPS: Tasks = &[
     ("Split a backlog", &["demo", "advise", "serve", "group"]),
     (
         "Watch and diagnose",
@@ -27,27 +30,69 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Get help", &["help", "man", "completions", "version"]),
 ];
 
+/// The tasks of `anabranch group`.
+const OF_GROUP: Tasks = &[
+    ("Watch and diagnose", &["list", "describe", "explain", "history"]),
+    (
+        "Turn splitting on or off",
+        &["enable", "disable", "drill", "release"],
+    ),
+    (
+        "Act in an incident",
+        &["limit", "suspend", "continue", "defer", "skip", "redrive"],
+    ),
+    (
+        "Change settings and offsets",
+        &["config", "apply", "export", "reset", "delete"],
+    ),
+    (
+        "Override the planner",
+        &["split", "merge", "plan", "pause", "resume"],
+    ),
+];
+
 /// Returns the parser for a command line, which begins with the program's name. `--help` and a line without
 /// arguments show the groups; `-h` shows the shorter, plain list.
 pub(crate) fn parser(mut line: impl ExactSizeIterator<Item = OsString>) -> Command {
     if line.len() == 1 || line.any(|word| word == "--help") {
-        Cli::command().override_help(render(Cli::command()))
+        with_group_help(Cli::command()).override_help(render(Cli::command()))
     } else {
         Cli::command()
     }
 }
 
+/// Gives `anabranch group` its help with the headings of [`OF_GROUP`].
+pub(crate) fn with_group_help(root: Command) -> Command {
+    let mut built = root
+        .clone()
+        .mut_subcommand("group", |group| in_order(group, OF_GROUP));
+    // That adds the global flags, and the program's name.
+    built.build();
+    let help = built
+        .find_subcommand_mut("group")
+        .map(|group| with_headings(group, OF_GROUP));
+    root.mut_subcommand("group", |group| group.override_help(help.unwrap_or_default()))
+}
+
 /// Renders the help of the root command with the headings of [`GROUPS`].
-pub(crate) fn render(mut root: Command) -> StyledStr {
-    let names = GROUPS.iter().flat_map(|(_, names)| *names);
+pub(crate) fn render(root: Command) -> StyledStr {
+    with_headings(&mut in_order(root, GROUPS), GROUPS)
+}
+
+fn in_order(mut parent: Command, tasks: Tasks) -> Command {
+    let names = tasks.iter().flat_map(|(_, names)| *names);
     for (position, name) in names.enumerate() {
-        root = root.mut_subcommand(name, |command| command.display_order(position));
+        parent = parent.mut_subcommand(name, |command| command.display_order(position));
     }
-    let help = root.render_help();
-    let style = root.get_styles().get_header();
+    parent
+}
+
+fn with_headings(parent: &mut Command, tasks: Tasks) -> StyledStr {
+    let help = parent.render_help();
+    let style = parent.get_styles().get_header();
     let mut grouped = String::new();
     for (plain, styled) in help.to_string().lines().zip(help.ansi().to_string().lines()) {
-        if let Some(heading) = heading_before(plain) {
+        if let Some(heading) = heading_before(plain, tasks) {
             grouped.push_str(&format!(" {style}{heading}:{style:#}\n"));
         }
         grouped.push_str(styled);
@@ -57,9 +102,9 @@ pub(crate) fn render(mut root: Command) -> StyledStr {
 }
 
 /// Returns a group's heading if the line lists the group's first command.
-fn heading_before(line: &str) -> Option<&'static str> {
+fn heading_before(line: &str, tasks: Tasks) -> Option<&'static str> {
     let name = line.strip_prefix("  ")?.split(' ').next()?;
-    let (heading, _) = GROUPS.iter().find(|(_, names)| names.first() == Some(&name))?;
+    let (heading, _) = tasks.iter().find(|(_, names)| names.first() == Some(&name))?;
     Some(heading)
 }
 
@@ -69,11 +114,35 @@ mod tests {
 
     #[test]
     fn every_command_is_in_one_group() {
-        for command in Cli::command().get_subcommands() {
-            let name = command.get_name();
-            let groups = GROUPS.iter().filter(|(_, names)| names.contains(&name));
-            assert_eq!(groups.count(), usize::from(!command.is_hide_set()), "{name}");
+        let root = Cli::command();
+        for (parent, tasks) in [
+            (&root, GROUPS),
+            (root.find_subcommand("group").unwrap(), OF_GROUP),
+        ] {
+            for command in parent.get_subcommands() {
+                let name = command.get_name();
+                let groups = tasks.iter().filter(|(_, names)| names.contains(&name));
+                assert_eq!(groups.count(), usize::from(!command.is_hide_set()), "{name}");
+            }
         }
+    }
+
+    #[test]
+    fn the_commands_for_a_group_end_with_those_that_override_the_planner() {
+        let line = ["anabranch", "group", "--help"];
+        let parsed = parser(line.iter().map(OsString::from)).try_get_matches_from(line);
+        let help = parsed.unwrap_err().to_string();
+        assert!(help.contains("Usage: anabranch group "), "{help}");
+        assert!(
+            help.contains("\nCommands:\n Watch and diagnose:\n  list"),
+            "{help}"
+        );
+        let (_, last) = help.split_once("\n Override the planner:\n").unwrap();
+        let listed = last
+            .lines()
+            .map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+        let listed = Vec::from_iter(listed.filter(|name| !name.is_empty()));
+        assert_eq!(listed, ["split", "merge", "plan", "pause", "resume"]);
     }
 
     #[test]
