@@ -82,8 +82,8 @@ test("shares add up by member, what is worked off included", () => {
     { member: "b", slots: 3072, unread: 20, handedOut: 0, exact: false },
     { member: "a", slots: 1024, unread: 10, handedOut: 3, exact: true },
   ]);
-  assert.equal(slots.unread(divided), 32);
-  assert.equal(slots.unread(partition({ form: "plain", lag: 9 })), 9, "a plain one that nobody holds");
+  assert.equal(slots.unread({ ...divided, unread: 52 }), 52, "with suspended records, which no member has");
+  assert.equal(slots.unread(partition({ form: "plain", lag: 9 })), 9, "from a node that sends only the lag");
 });
 
 test("one hot band stands out, many warm ones do not", () => {
@@ -98,6 +98,7 @@ test("the picture can be read out", () => {
   const owners = new Owners();
   owners.note([{ member: "m1", client_id: "app-1" }, { member: "m2", client_id: "app-2" }]);
   const divided = partition({
+    unread: 1205,
     shares: [share("m1", [[0, 2047]], { remaining: 1200 })],
     transits: [{ from: "m1", to: "m2", slots: 128, remaining: 5, slot_runs: [] }],
     loose: [{ slots: 1, remaining: 0, to: null, slot_runs: [] }, { slots: 9, remaining: 0, to: "m2", slot_runs: [] }],

@@ -55,14 +55,15 @@ export function duration(ms) {
 
 /**
  * The broker's drain time of a group in words.
- * @param {{ unread: number, stalled_ms?: number, suspended?: boolean, stopping?: boolean, drain?: { empty_in_ms: number | null } }} group
+ * @param {{ unread: number, suspended_records?: number, stalled_ms?: number, suspended?: boolean, stopping?: boolean, drain?: { empty_in_ms: number | null } }} group
  */
 export function drain(group) {
   if (group.unread === 0) return "empty";
   if (group.suspended) return group.stopping ? "suspending" : "suspended";
   if (group.stalled_ms) return "stalled";
-  if (!group.drain) return NONE;
-  return group.drain.empty_in_ms == null ? "not catching up" : `empty in ${duration(group.drain.empty_in_ms)}`;
+  if (!group.drain) return group.suspended_records ? `${count(group.suspended_records)} suspended` : NONE;
+  if (group.drain.empty_in_ms == null) return "not catching up";
+  return `empty in ${duration(group.drain.empty_in_ms)}${group.suspended_records ? ", but for the suspended" : ""}`;
 }
 
 /** The time of day, with seconds. */

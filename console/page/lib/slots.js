@@ -126,9 +126,7 @@ export function shares(partition) {
 
 /** All records of a partition that are not done. */
 export function unread(partition) {
-  const sum = (parts) => parts.reduce((all, part) => all + part.remaining, 0);
-  const known = sum(partition.shares) + sum(partition.transits) + sum(partition.loose);
-  return partition.form === "divided" || partition.shares.length > 0 ? known : partition.lag;
+  return partition.unread ?? partition.lag;
 }
 
 /** The band with by far the most records: one key, as a rule. Null if nothing stands out. */

@@ -18,7 +18,7 @@ Examples:
   anabranch serve --upstream 127.0.0.1:9092 --listen 127.0.0.1:9192
                                                              a node in front of that Kafka
   anabranch group enable billing -b 127.0.0.1:9192           let the node split this group
-  anabranch group explain billing -b 127.0.0.1:9192          what was split, and why
+  anabranch group explain billing -b 127.0.0.1:9192          its state, and what helps
   anabranch help upstream                                    these steps, and the way back
   anabranch help start                                       a broker without Kafka
 

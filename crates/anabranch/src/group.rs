@@ -53,7 +53,7 @@ Examples:
   anabranch group suspend billing                                  stop it while its members run
   anabranch group suspend billing --key acme                       stop one tenant, while the others go on
   anabranch group defer billing --keepers 1                        the plan to read new records first
-  anabranch group explain billing                                  why it is split as it is, or not at all
+  anabranch group explain billing                                  its state, the cause, and what helps
   anabranch group history billing --key k7 --at 03:00              which member had this key then
   anabranch group split billing orders --dry-run
   anabranch group skip billing orders:0 170805                     skip a record that cannot be processed";
@@ -132,7 +132,7 @@ enum GroupCommand {
     Redrive(redrive::Args),
     /// Show what would be decided about a group now, without doing it.
     Plan(elastic::GroupArgs),
-    /// Explain the latest decisions about a group, and why it is not split if it is not.
+    /// Say what state a group is in, why, and which command helps.
     Explain(elastic::ExplainArgs),
     /// List what has happened to a group, or name the member that had an offset or a key at some time.
     History(history::Args),

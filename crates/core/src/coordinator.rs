@@ -17,11 +17,13 @@
 //! - `round`: the stages of one planning round.
 //! - `slot_schemes`: how the records of each partition get their slots.
 //! - `reading`: which topics a group reads, and where it stands without a commit.
+//! - `account`: which records are done, wait, or are set apart; `lags`: the counts behind that.
 //! - `history`: what has happened to each group.
 //! - `deferral`: the requests and the planning rounds of `group defer`.
 //! - `drill`: the requests of `group drill`.
 //! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
+pub(crate) mod account;
 mod admin_offsets;
 mod barriers;
 mod braked_parts;

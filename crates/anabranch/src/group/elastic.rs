@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anabranch_server::admin::model::{
-    Decisions, Deferral, Form, Group, Health, Order, Ordering, Partition, Skip,
+    Decisions, Deferral, Form, Group, Health, Order, Ordering, Partition, Skip, Verdict,
 };
+use clap::builder::ArgPredicate;
 
 use super::enable::proposal::{self, Sample};
 use super::{reset, status};
@@ -67,6 +68,10 @@ pub(crate) struct GroupArgs {
 pub(crate) struct ExplainArgs {
     /// The group.
     pub(super) group: String,
+    /// Also print the planner's latest decisions, with their reasons. `-n` implies this.
+    // It stands before `limit`, whose default would count as present otherwise.
+    #[arg(short, long, default_value_if("limit", ArgPredicate::IsPresent, "true"))]
+    verbose: bool,
     /// How many of the latest decisions are shown.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = number("a whole number of decisions", 1..=1_000u32))]
     limit: u32,
@@ -110,11 +115,17 @@ pub(super) fn switch(api: &AdminApi, verb: &str, group: &str, format: Format) ->
     match format {
         Format::Json => output::print_json(&decided),
         Format::Text => {
-            output::print(&output::line(&format!("{verb}d group {group}")))?;
+            let is_braked = decided.suspended || decided.suspended_in_part;
+            let what = if is_braked { "the splits of group" } else { "group" };
+            output::print(&output::line(&format!("{verb}d {what} {group}")))?;
             let id = output::argument(group);
             if decided.suspended {
                 output::say(&format!(
                     "that concerns only its splits: the group is still suspended, and gets no records; `anabranch group continue {id}` lets it work again"
+                ));
+            } else if decided.suspended_in_part {
+                output::say(&format!(
+                    "a part of the group is still suspended; `anabranch group limit {id}` names it, with the command that continues it"
                 ));
             } else if verb == "pause" {
                 output::say(&format!(
@@ -312,15 +323,24 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format
                     .filter(|held| held.routine)
                     .map(|held| held.text.clone()),
             );
-            lines.push(String::new());
-            if latest.decisions.is_empty() {
-                lines.push("No decisions yet.".to_owned());
-            }
-            lines.extend(latest.decisions.iter().map(decisions::line));
+            lines.extend(log_lines(&latest, health.as_ref(), args.verbose));
             let named = lines.iter().map(|line| output::line(&with_names(&group, line)));
             output::print(&named.collect::<String>())
         }
     }
+}
+
+/// Returns the planner's log. Unless that is `verbose`, only a refusal that keeps a backlog from being split is left of it.
+fn log_lines(latest: &Decisions, health: Option<&Health>, verbose: bool) -> Vec<String> {
+    let lags =
+        health.is_some_and(|health| ["backlog", "falling-behind"].contains(&health.condition.as_str()));
+    let shown = match latest.decisions.last() {
+        None if verbose => vec!["No decisions yet.".to_owned()],
+        _ if verbose => latest.decisions.iter().map(decisions::line).collect(),
+        Some(last) if lags && last.outcome == Verdict::Refused => vec![decisions::line(last)],
+        _ => return Vec::new(),
+    };
+    [vec![String::new()], shown].concat()
 }
 
 /// Describes a group, one sentence a line.
@@ -408,20 +428,18 @@ fn grouped_plural(count: u64, noun: &str) -> String {
 
 fn partition(one: &Partition) -> String {
     let place = format!("{}-{}", one.topic, one.partition);
+    // An unsplit partition shows its lag also without a commit, and in a topic that the group no longer reads.
+    let records = match one.form {
+        Form::Plain => one.lag,
+        Form::Divided => one.unread_records(),
+    };
+    let mut remain = format!("{} remaining", grouped_plural(records, "record"));
+    if one.suspended_records > 0 {
+        remain = format!("{remain}, {} of them suspended", grouped(one.suspended_records));
+    }
     match one.form {
-        Form::Plain => format!(
-            "{place} is unsplit, {} remaining.",
-            grouped_plural(one.lag, "record")
-        ),
+        Form::Plain => format!("{place} is unsplit, {remain}."),
         Form::Divided => {
-            // Not the lag: behind a share that stands still, the others may have done nearly all.
-            let shares = one.shares.iter().map(|share| share.remaining);
-            let transits = one.transits.iter().map(|transit| transit.remaining);
-            let loose = one.loose.iter().map(|loose| loose.remaining);
-            let remain = grouped_plural(
-                shares.chain(transits).chain(loose).fold(0, u64::saturating_add),
-                "record",
-            );
             let mut holders: Vec<&str> = one.shares.iter().map(|share| share.member.as_str()).collect();
             holders.sort_unstable();
             holders.dedup();
@@ -435,7 +453,7 @@ fn partition(one: &Partition) -> String {
             } else {
                 format!(", {} in transit", grouped_plural(u64::from(moving), "slot"))
             };
-            format!("{place} {holders}, {remain} remaining{moving}.")
+            format!("{place} {holders}, {remain}{moving}.")
         }
     }
 }

@@ -105,7 +105,11 @@ pub(super) fn parts(group: &model::Group, partition: &model::Partition) -> Vec<P
             cells: cells(loose.slots, loose.remaining, format!("waiting for {to}")),
         }
     });
-    held.chain(moving).chain(loose).collect()
+    let suspended = (partition.suspended_records > 0).then(|| Part {
+        member: None,
+        cells: ["-", "-", &partition.suspended_records.to_string(), "suspended"].map(str::to_owned),
+    });
+    held.chain(moving).chain(loose).chain(suspended).collect()
 }
 
 fn cells(slots: u32, remaining: u64, state: String) -> [String; 4] {

@@ -2,6 +2,7 @@
 
 use anabranch_server::admin::model::{Deferral, Group, Health};
 
+use super::brakes::report::lift_line;
 use crate::client::AdminUrl;
 use crate::output::{grouped, plural};
 
@@ -62,6 +63,7 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
     if let Some(apart) = &health.apart {
         lines.extend(apart.warnings.iter().chain(&apart.details).cloned());
     }
+    lines.extend(health.brakes.as_ref().and_then(|brakes| lift_line(brakes, url)));
     lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
     for stall in health
         .stalls

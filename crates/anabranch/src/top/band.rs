@@ -4,7 +4,6 @@ use anabranch_server::admin::model::{Group, Partition};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 
-use super::picture::unread;
 use super::words::cut;
 use crate::output::grouped;
 
@@ -33,7 +32,7 @@ const COLOURS: [Color; 6] = [
 /// Each partition as a band, the fullest first.
 pub(super) fn bands(group: &Group, room: usize, width: usize) -> Vec<Line<'static>> {
     let mut partitions: Vec<&Partition> = group.partitions.iter().collect();
-    partitions.sort_by_key(|one| std::cmp::Reverse((one.shares.len() > 1, unread(one))));
+    partitions.sort_by_key(|one| std::cmp::Reverse((one.shares.len() > 1, one.unread_records())));
     partitions.truncate(room);
     let names = partitions
         .iter()
@@ -44,7 +43,7 @@ pub(super) fn bands(group: &Group, room: usize, width: usize) -> Vec<Line<'stati
         let name = name_of_partition(partition);
         let mut spans = vec![Span::raw(format!("  {name:<name_width$} "))];
         spans.extend(band(group, partition, band_width));
-        spans.push(Span::raw(format!(" {:>12}", grouped(unread(partition)))));
+        spans.push(Span::raw(format!(" {:>12}", grouped(partition.unread_records()))));
         Line::from(spans)
     });
     lines.collect()

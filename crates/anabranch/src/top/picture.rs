@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use anabranch_server::admin::model::{Decision, Form, Group, GroupRow, Health, Partition};
+use anabranch_server::admin::model::{Decision, Group, GroupRow, Health};
 use anabranch_server::admin::outlook::Drain;
 use serde::Serialize;
 
@@ -92,6 +92,9 @@ pub(crate) struct GroupLine {
     pub(super) stopping: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) deferring: bool,
+    /// Whether a key, a topic or a partition of it has a brake.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) braked_in_part: bool,
     /// Slots on their way from one member to another.
     pub(super) moving_slots: u64,
     /// Sum of its committed offsets.
@@ -110,8 +113,11 @@ impl Picture {
                 continue;
             };
             line.is_share_group = row.kind == crate::client::SHARE;
+            line.unread = row.unread;
             if row.divided > 0 || line.is_share_group {
-                (line.unread, line.out_per_s) = (row.unread, row.out_rate.or(line.out_per_s));
+                // Committed offsets stay at a suspended key.
+                let by_offsets = line.out_per_s.filter(|_| row.suspended_records == 0);
+                line.out_per_s = row.out_rate.or(by_offsets);
             }
             line.stalled = row.stalled_ms.is_some();
             line.stuck_seconds = line.stuck_seconds.max(row.stalled_ms.unwrap_or(0) as f64 / 1e3);
@@ -124,17 +130,6 @@ impl Picture {
         let rates = self.groups.iter().filter_map(|group| group.out_per_s);
         self.out_per_s = self.out_per_s.map(|_| rates.fold(0.0, |sum, rate| sum + rate));
     }
-}
-
-/// Returns the records of a partition that no member has processed.
-pub(super) fn unread(partition: &Partition) -> u64 {
-    if partition.form == Form::Plain {
-        return partition.lag;
-    }
-    let slices = partition.shares.iter().map(|one| one.remaining);
-    let transits = partition.transits.iter().map(|one| one.remaining);
-    let unowned = partition.loose.iter().map(|one| one.remaining);
-    slices.chain(transits).chain(unowned).fold(0, u64::saturating_add)
 }
 
 /// Looks at a broker again and again.
@@ -192,6 +187,7 @@ impl Sampler {
             line.suspended = outlook.suspended;
             line.stopping = outlook.stopping;
             line.deferring = outlook.deferring;
+            line.braked_in_part = outlook.braked_in_part;
         }
         let shown = self
             .group

@@ -326,6 +326,8 @@ fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> 
         text.push_str(&format!(" stuck {}", seconds(group.stuck_seconds)));
     } else if group.deferring {
         text.push_str(" defers");
+    } else if group.braked_in_part {
+        text.push_str(" braked");
     }
     let style = match is_shown {
         true => Style::new().add_modifier(Modifier::REVERSED),

@@ -43,6 +43,8 @@ fn partition() -> Partition {
         log_end: 60_000,
         committed: 10_000,
         lag: 50_000,
+        unread: Some(33_000),
+        suspended_records: 0,
         shares: vec![share(0, 0, 2047), share(1, 3072, 4095)],
         transits: vec![Transit {
             from: "id-0".to_owned(),

@@ -91,7 +91,7 @@ fn group(first: &str, second: &str) -> Value {
         ],
         "partitions": [{
             "topic": "orders", "partition": 0, "form": "divided",
-            "log_start": 0, "log_end": 1000, "committed": 100, "lag": 900,
+            "log_start": 0, "log_end": 1000, "committed": 100, "lag": 900, "unread": 700,
             "shares": [
                 {"member": first, "slice": 1, "position": 100, "end": 300, "slots": 4096,
                  "slot_runs": [[0, 4095]], "remaining": 50, "remaining_exact": true, "handed_out": 50},
@@ -343,12 +343,17 @@ fn a_group_is_explained() {
         "Group billing (Stable, 2 members, protocol classic), elastic.mode=slices.\n",
         "Its partitions may be split.\n",
         "orders-0 is split among 1 member, 700 records remaining, 2,000 slots in transit.\n",
-        "no split: one key has 93 % of what worker-1 holds (repeated)\n",
     ] {
         assert!(text.contains(line), "{line}: {text}");
     }
+    assert!(!text.contains("no split"), "{text}");
+    for flag in ["--verbose", "-n5"] {
+        let text = fake.run(&["group", "explain", "billing", flag]).expect(0).text();
+        let line = "no split: one key has 93 % of what worker-1 holds (repeated)\n";
+        assert!(text.ends_with(line), "{text}");
+    }
     // Members with one client id are told apart.
-    let text = fake.run(&["group", "explain", "alike"]).expect(0).text();
+    let text = fake.run(&["group", "explain", "alike", "-v"]).expect(0).text();
     assert!(text.contains("what worker-1..m-1 holds"), "{text}");
     let text = fake.run(&["group", "explain", "plain"]).expect(0).text();
     assert!(

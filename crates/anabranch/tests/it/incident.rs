@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_peer::{Member, Told};
 use anabranch_testkit::Wait;
 use serde_json::Value;
@@ -27,6 +28,10 @@ pub(crate) struct Incident {
     fetched: [Vec<(i64, usize)>; 3],
     /// Whether members fetch also while they process nothing. Otherwise the broker takes them to have paused.
     pub(crate) prefetches: bool,
+    /// How many more records each member processes.
+    pub(crate) allowances: [usize; 3],
+    /// The log offset from which all records fail.
+    pub(crate) fails_from: Option<i64>,
     /// The values that the members have processed, in that order.
     pub(crate) processed: Vec<usize>,
     _brokers: Vec<Process>,
@@ -75,6 +80,8 @@ impl Incident {
             members: members.into(),
             fetched: Default::default(),
             prefetches: false,
+            allowances: [usize::MAX; 3],
+            fails_from: None,
             processed: Vec::new(),
             _brokers: brokers,
             _data: data,
@@ -115,7 +122,8 @@ impl Incident {
         let wait = Wait::begin(what).within(Duration::from_secs(300));
         while !is_reached(self) {
             wait.check();
-            for ((member, fetched), id) in self.members.iter_mut().zip(&mut self.fetched).zip(IDS) {
+            let members = self.members.iter_mut().zip(&mut self.allowances);
+            for (((member, allowance), fetched), id) in members.zip(&mut self.fetched).zip(IDS) {
                 let must_revoke = member.beat().unwrap() == Told::GiveUp;
                 if !member.has_begun() {
                     fetched.clear();
@@ -128,7 +136,14 @@ impl Incident {
                     fetched.extend(read.unwrap());
                 }
                 if works(id) && member.has_begun() {
-                    for (offset, value) in fetched.drain(..) {
+                    let succeeds = |offset: i64| {
+                        let at = SliceOffset::from_wire(offset).map_or(offset, SliceOffset::offset);
+                        self.fails_from.is_none_or(|from| at < from)
+                    };
+                    let good = fetched.iter().take_while(|(offset, _)| succeeds(*offset));
+                    let count = good.take(*allowance).count();
+                    *allowance -= count;
+                    for (offset, value) in fetched.drain(..count) {
                         member.done(offset);
                         self.processed.push(value);
                     }

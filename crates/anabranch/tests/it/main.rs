@@ -36,6 +36,8 @@ mod elastic;
 #[cfg(test)]
 mod enabling;
 #[cfg(test)]
+mod figures;
+#[cfg(test)]
 mod groups;
 #[cfg(test)]
 mod incident;

@@ -8,13 +8,13 @@ use serde_json::Value;
 use crate::incident::{BACKLOG, Incident, cli, has};
 
 /// The records of each key of the backlog.
-const OF_KEY: usize = BACKLOG / 100;
+pub(crate) const OF_KEY: usize = BACKLOG / 100;
 
 /// Longer than the shortest stall, and the two rounds of the monitor that find it.
 const STALL_TIME: Duration = Duration::from_secs(27);
 
 impl Incident {
-    fn health(&self) -> Value {
+    pub(crate) fn health(&self) -> Value {
         self.get("groups/g/health")
     }
 
@@ -29,7 +29,7 @@ impl Incident {
     }
 
     /// Suspends the key `k7`, and lets the members process all others.
-    fn with_suspended_key(at_node: bool) -> Self {
+    pub(crate) fn with_suspended_key(at_node: bool) -> Self {
         let mut incident = Self::start(at_node);
         incident.run("group enable g").expect(0);
         incident.suspend("elastic.brakes.keys=k7=suspended");

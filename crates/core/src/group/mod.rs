@@ -87,6 +87,14 @@ pub use topics_read::TopicsRead;
 pub use crate::coordinator::key_reset::{KeyNotReset, KeyPosition, KeyScope};
 pub use crate::coordinator::{Coordinator, PlanningPass};
 
+/// The types of [`Coordinator::account`].
+pub mod account {
+    pub use crate::coordinator::account::{
+        CommittedLag, GroupAccount, ItemizedAccount, LimitLag, PartitionAccount, SlotLag, SlotState,
+    };
+    pub use crate::elastic::ownership::{LagCount, LagCounts};
+}
+
 /// The types of `group defer` that the methods of [`Coordinator`] take and return.
 pub mod deferral {
     pub use crate::elastic::deferral::report::{
@@ -113,7 +121,6 @@ pub mod elastic {
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
     pub use crate::elastic::held_back::FetchLimit;
     pub use crate::elastic::ownership::SliceIdShortage;
-    pub use crate::elastic::ownership::{KeyLags, LagCount, SlotLag};
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::OffsetLookup;
     pub use crate::elastic::tenants::{KeyLayout, KeySlots};

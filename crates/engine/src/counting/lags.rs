@@ -1,8 +1,10 @@
-//! Counts the uncommitted records of split partitions, for the two lags of a deferral or of keys that are set apart.
+//! Counts the uncommitted records that the account of a group rests on.
+
+use std::collections::BTreeMap;
 
 use anabranch_core::group::Topics;
-use anabranch_core::group::elastic::LagCount;
-use anabranch_core::ids::{LogId, Now, Offset};
+use anabranch_core::group::account::LagCount;
+use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLY_STEP_BYTES};
 use anabranch_core::log::AbortedRanges;
 
@@ -47,8 +49,9 @@ impl Counting {
 }
 
 impl<J: Appender> Engine<J> {
-    /// Returns what has to be counted for a group's lags to be current, the most outdated first.
-    pub fn lag_tasks(&self, group: &str) -> Vec<LagTask> {
+    /// Returns what has to be counted for a group's lags to be current, the most outdated first. `in_kafka` has the
+    /// offsets that only Kafka may know.
+    pub fn lag_tasks(&self, group: &str, in_kafka: &BTreeMap<(TopicId, i32), Offset>) -> Vec<LagTask> {
         let topics = self.node.partitions();
         let task = |count: LagCount| {
             let log = self.node.log(self.log_of(count.key)?)?;
@@ -59,13 +62,14 @@ impl<J: Appender> Engine<J> {
                 count,
             })
         };
-        let counts = self.node.groups().lag_counts(&topics, group);
+        let account = self.node.groups().account(&topics, group);
+        let counts = account.counts_wanted(&topics, in_kafka);
         counts.into_iter().filter_map(task).collect()
     }
 
     /// Notes the result of [`Counting::count_lag`].
     pub fn note_lag(&mut self, now: Now, group: &str, task: LagTask, counts: &SlotCounts) {
         let groups = self.node.groups_mut().0;
-        groups.note_lag(now, group, task.count, &|slots| counts.sum(slots));
+        groups.note_lag(now, group, task.count, &|slot| counts.of(slot));
     }
 }

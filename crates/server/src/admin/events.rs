@@ -37,7 +37,7 @@ use super::records::SeesRecords;
 use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
-use super::{decisions, groups, health, unread};
+use super::{decisions, groups, health};
 use crate::broker::Broker;
 use crate::support::shutdown::Phase;
 
@@ -185,7 +185,7 @@ impl Feed {
         let began = Instant::now();
         if began >= *next_overview {
             *next_overview = began + EVERY;
-            unread::refresh(&self.admin, broker).await;
+            crate::broker::lags::refresh_all(broker).await;
             let visible = self.visibility(broker)?;
             let overview = self.admin.overview(broker, &visible);
             let overview = self.admin.with_outlooks(broker, &visible, &overview);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anabranch_core::elastic::{self, DrainTimes};
 use anabranch_core::limits::ADMIN_ROWS_MAX;
 
-use super::model::{Gain, LagSample};
-use super::monitor::drain;
+use super::model::Gain;
+use super::monitor::drain::Recent;
 use super::state::Admin;
 use super::visibility::Visibility;
 use crate::broker::Broker;
@@ -31,14 +31,14 @@ pub(super) fn of_all(admin: &Admin, broker: &Broker, visible: &Visibility) -> BT
         )
     });
     let described = gains.into_iter().map(|(group, gain)| {
-        let samples = admin.monitor().recent_lag(&group, &Visibility::All);
+        let samples = broker.with(|core| admin.monitor().recent(core.node(), &group, &Visibility::All));
         (group, describe(gain, &samples))
     });
     described.collect()
 }
 
 /// Describes a gain. Its fields ignore new records, and its sentence allows for them by the lag's `samples`.
-pub(super) fn describe(gain: elastic::Gain, samples: &[LagSample]) -> Gain {
+pub(super) fn describe(gain: elastic::Gain, samples: &Recent) -> Gain {
     let Some(gross) = gain.times else {
         return gain.into();
     };
@@ -56,11 +56,11 @@ pub(super) fn describe(gain: elastic::Gain, samples: &[LagSample]) -> Gain {
             with_times(None)
         )
     };
-    let text = match drain::forecast(samples, false).map(|drain| drain.empty_in_ms) {
+    let text = match samples.forecast(false).map(|drain| drain.empty_in_ms) {
         _ if gain.obstacle.is_some() => with_times(None),
         Some(Some(net_ms)) => with_times(Some(net_times(gross, net_ms))),
         Some(None) => format!("{}, and the group is not catching up now", faster()),
-        None if drain::has_grown(samples) => faster(),
+        None if samples.has_grown() => faster(),
         None => with_times(Some(gross)),
     };
     Gain { text, ..gain.into() }
@@ -83,11 +83,7 @@ mod tests {
     #[test]
     fn the_sentence_allows_for_arrivals_and_the_fields_do_not() {
         let text = |step: i64| {
-            let sample = |number: i64| LagSample {
-                time_ms: number * 5_000,
-                lag: (3_600 + step * (number - 3)).unsigned_abs(),
-                ..LagSample::default()
-            };
+            let lag = |number: i64| (3_600 + step * (number - 3)).unsigned_abs();
             let gain = elastic::Gain {
                 idle_members: 2,
                 records: 3_600,
@@ -97,7 +93,7 @@ mod tests {
                 }),
                 obstacle: None,
             };
-            let described = describe(gain, &[0, 1, 2, 3].map(sample));
+            let described = describe(gain, &Recent::of_waiting([0, 1, 2, 3].map(lag)));
             assert_eq!(described.unsplit_ms, Some(180_000));
             described.text.replace("2 idle members beside 3,600 records", "")
         };

@@ -20,8 +20,9 @@ use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
 use super::{offsets, view};
-use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
+use crate::broker::progress::GroupProgress;
+use crate::broker::{Broker, lags};
 
 /// Partitions that are shown by bands in one answer: those that are divided, then those with the most to read.
 const BANDED_MAX: usize = 16;
@@ -92,11 +93,13 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
         if wish.bands > 0 { BANDED_MAX } else { 0 },
     );
     let counted = count_with(broker, &wish.group, &banded).await;
+    lags::refresh(broker, &wish.group, lags::STATUS_WAIT).await;
     let banded = banded.into_iter().map(|one| one.key).collect();
     let Some(mut group) = view::group(broker, admin.monitor(), wish, &counted, &banded) else {
         return Ok(None);
     };
     add_kafka_offsets(broker, wish, &in_kafka, &mut group);
+    add_accounts(broker, &in_kafka, &mut group);
     let group = Arc::new(group);
     if wish.bands > 0 {
         admin.keep_group(wish.clone(), &group);
@@ -126,6 +129,8 @@ fn add_kafka_offsets(broker: &Broker, wish: &Wish, in_kafka: &KafkaOffsets, grou
                 log_end: place.log_end,
                 committed: -1,
                 lag: 0,
+                unread: None,
+                suspended_records: 0,
                 shares: Vec::new(),
                 transits: Vec::new(),
                 loose: Vec::new(),
@@ -137,6 +142,23 @@ fn add_kafka_offsets(broker: &Broker, wish: &Wish, in_kafka: &KafkaOffsets, grou
         }
     }
     group.partitions = rows.into_values().collect();
+}
+
+/// Sets the unread records of each partition.
+fn add_accounts(broker: &Broker, in_kafka: &KafkaOffsets, group: &mut Group) {
+    broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        let reading = GroupProgress::new(core.node(), &group.group, now);
+        let all = reading.all(in_kafka);
+        let all = BTreeMap::from_iter(all.map(|own| ((own.topic.name.as_str(), own.partition), own)));
+        for row in &mut group.partitions {
+            let progress = all.get(&(row.topic.as_str(), row.partition));
+            let account = progress.map(|progress| reading.account(progress));
+            let account = account.unwrap_or_default();
+            row.unread = Some(account.unread());
+            row.suspended_records = account.suspended;
+        }
+    });
 }
 
 /// Counts what is left of partitions, on a thread of its own.

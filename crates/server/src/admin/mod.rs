@@ -16,7 +16,7 @@
 //! | `repeats` | changes that a browser has sent twice |
 //! | `nodes` | requests that another node serves, and lists of all nodes |
 //! | `durably` | when an answer may leave |
-//! | `overview`, `rates`, `unread` | everything in a few numbers, and how fast they grow |
+//! | `overview`, `rates` | everything in a few numbers, and how fast they grow |
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
 //! | `monitor`, `health` | samples of all groups; one group's state in a sentence, its stalls and hot keys |
 //! | `records` | one record, on either back end |
@@ -91,7 +91,6 @@ pub(crate) mod state;
 mod tenant;
 mod topic_changes;
 mod topics;
-mod unread;
 mod view;
 pub(crate) mod visibility;
 

@@ -181,6 +181,13 @@ pub struct Partition {
     pub committed: i64,
     /// Records from the committed offset on, as Kafka's tools count them; without one, all records. Members of a split partition may have processed some of them.
     pub lag: u64,
+    /// Records that no member has processed; 0 if the group no longer reads the topic, or its position is not known. A
+    /// node of release 0.9.0 leaves it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unread: Option<u64>,
+    /// Those of them that are suspended, or wait with a suspended key; absent if there are none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub suspended_records: u64,
     /// The slices that members own, by slice id.
     pub shares: Vec<Share>,
     /// Slots in transit.
@@ -190,6 +197,17 @@ pub struct Partition {
     /// Records that are not yet processed, by bands of equally many neighbouring slots; only if it was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bands: Option<Bands>,
+}
+
+impl Partition {
+    /// Returns the records that no member has processed, or the lag if the broker does not say.
+    pub fn unread_records(&self) -> u64 {
+        self.unread.unwrap_or(self.lag)
+    }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// Records that are not yet processed, by bands of slots.

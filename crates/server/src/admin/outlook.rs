@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::model::{ListenerInfo, Overview};
 
-/// When a group's lag will be gone, by how it has changed in the last minute. Records that arrive count.
+/// When a group's lag will be gone, by how it has changed in the last minute. Records that arrive count, and those of
+/// suspended keys, topics and partitions do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Drain {
@@ -63,6 +64,9 @@ pub struct GroupOutlook {
     /// Whether that suspension has yet to stop a member; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
+    /// Whether a key, a topic or a partition of it is suspended or has a rate limit; absent if none is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub braked_in_part: bool,
     /// Whether it defers its backlog; absent if it does not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferring: bool,
@@ -78,7 +82,7 @@ pub struct OverviewWithOutlooks {
     /// All but the outlooks.
     #[serde(flatten)]
     pub overview: Overview,
-    /// By group id: the groups that are suspended or defer, or whose drain time is known.
+    /// By group id: the groups that are suspended, have a brake on a part or defer, or whose drain time is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_outlooks: BTreeMap<String, GroupOutlook>,
     /// For a user who may not describe the cluster: the Kafka listeners that take a login. Else absent.

@@ -9,15 +9,13 @@ use anabranch_core::elastic::{MemberState, MemberView, Snapshot};
 use anabranch_core::group::{Listed, Topics};
 use anabranch_core::ids::{LogId, Now};
 use anabranch_core::meta::Topic;
-use anabranch_core::node::is_internal;
+use anabranch_core::node::{Node, is_internal};
 use anabranch_engine::counting::Counted;
 
 use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
-use super::monitor::drain;
 use super::outlook::GroupOutlook;
 use super::rates::{Numbers, Rates};
 use super::state::Admin;
-use super::unread::GroupCounts;
 use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
 use crate::api::group_status::order_name;
@@ -28,7 +26,7 @@ use crate::broker::stopped::StoppedGroups;
 use crate::broker::{Broker, Core, ShareView};
 use crate::support::clock::wall_ms;
 
-/// Divided groups that are looked into for one answer; of others the lag stands for what is unread.
+/// Split or stalled groups whose members are looked at for one response.
 const LOOKS_MAX: usize = 64;
 
 /// Groups that are looked at under one hold of the lock.
@@ -156,30 +154,34 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
     }
 }
 
-/// Returns the outlooks of those groups that are suspended or defer, or whose drain time is known.
+/// Returns the outlooks of those groups that are suspended, have a brake on a part or defer, or whose drain time is known.
 pub(super) fn outlooks(
     admin: &Admin,
     broker: &Broker,
     visible: &Visibility,
     rows: &[GroupRow],
 ) -> BTreeMap<String, GroupOutlook> {
-    let states = rows.chunks(GROUPS_PORTION * 4).flat_map(|portion| {
-        broker.with(|core| {
-            let groups = core.node().groups();
-            Vec::from_iter(portion.iter().map(|row| GroupOutlook {
-                suspended: groups.brakes(&row.group).is_suspended,
-                deferring: groups.is_deferring(&row.group),
-                ..GroupOutlook::default()
-            }))
-        })
+    let outlook = |node: &Node, row: &GroupRow| {
+        let brakes = node.groups().brakes(&row.group);
+        let is_stopped = brakes.is_suspended || row.members == 0 || row.stalled_ms.is_some();
+        let has_readable = row.unread > row.suspended_records;
+        let recent = has_readable.then(|| admin.monitor().recent(node, &row.group, visible));
+        let mut parts = brakes.parts.keys();
+        let outlook = GroupOutlook {
+            suspended: brakes.is_suspended,
+            braked_in_part: parts.any(|part| part.topic().is_none_or(|topic| visible.topic(topic))),
+            deferring: node.groups().is_deferring(&row.group),
+            ..GroupOutlook::default()
+        };
+        (outlook, recent, is_stopped)
+    };
+    let states = rows.chunks(GROUPS_PORTION).flat_map(|portion| {
+        broker.with(|core| Vec::from_iter(portion.iter().map(|row| outlook(core.node(), row))))
     });
-    let outlooks = rows.iter().zip(states).map(|(row, state)| {
-        let is_stopped = state.suspended || row.members == 0 || row.stalled_ms.is_some();
-        let samples = || admin.monitor().recent_lag(&row.group, visible);
-        let drain = (row.unread > 0).then(|| drain::forecast(&samples(), is_stopped));
+    let outlooks = rows.iter().zip(states).map(|(row, (state, recent, is_stopped))| {
         let outlook = GroupOutlook {
             stopping: state.suspended && !super::brakes::has_stopped(broker, &row.group),
-            drain: drain.flatten(),
+            drain: recent.and_then(|recent| recent.forecast(is_stopped)),
             ..state
         };
         (row.group.clone(), outlook)
@@ -251,17 +253,7 @@ fn groups(
                 .map(with_estimates);
         }
         let split = snapshot.as_ref().filter(|_| row.divided > 0);
-        let counts = split.map(|_| admin.unread().of(id)).unwrap_or_default();
-        let unread = |lag, counts: &GroupCounts, visible| {
-            split.map_or(lag, |split| unread(core, id, split, counts, visible).min(lag))
-        };
-        let done = |counts: &GroupCounts| {
-            done.saturating_add_unsigned(row.unread - unread(row.unread, counts, &Visibility::All))
-        };
-        seen.numbers.groups.insert(id.clone(), done(&GroupCounts::new()));
-        if !counts.is_empty() && counts.values().all(|count| count.is_exact) {
-            seen.numbers.counted.insert(id.clone(), done(&counts));
-        }
+        seen.numbers.groups.insert(id.clone(), done);
         seen.rate_bounds
             .extend(split.and_then(rate_bounds).map(|bounds| (id.clone(), bounds)));
         if !visible.group(id) {
@@ -272,7 +264,6 @@ fn groups(
             seen.hidden_rates.insert(id.clone());
             (row, _) = group(core, now, &listed, stopped.offsets(id), visible);
         }
-        row.unread = unread(row.unread, &counts, visible);
         let stalls = admin.monitor().stalls(core.node(), id, snapshot.as_ref());
         let stall = stalls
             .iter()
@@ -330,7 +321,7 @@ fn share_group(mut view: ShareView, seen: &mut Seen, filter: &Filter<'_>) {
     }
 }
 
-/// The row of a group, and the sum of its committed offsets. Its unread records do not allow for splits yet.
+/// The row of a group, and the sum of its committed offsets and of the records that are done after them.
 fn group(
     core: &Core,
     now: Now,
@@ -361,9 +352,9 @@ fn group(
     let mut done = 0_i64;
     let reading = GroupProgress::new(node, id, now);
     for progress in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
-        if progress.basis.is_read() {
-            row.unread = row.unread.saturating_add(progress.lag());
-        }
+        let account = reading.account(&progress);
+        row.unread = row.unread.saturating_add(account.unread());
+        row.suspended_records = row.suspended_records.saturating_add(account.suspended);
         if !progress.basis.is_committed() {
             continue;
         }
@@ -372,7 +363,9 @@ fn group(
         }
         row.partitions += 1;
         row.lag = row.lag.saturating_add(progress.lag());
-        done = done.saturating_add(progress.committed);
+        done = done
+            .saturating_add(progress.committed)
+            .saturating_add_unsigned(account.done);
         if let Some(cursor) = progress.split {
             row.divided += 1;
             let chains = cursor.chains().map(|(_, chain)| chain);
@@ -410,22 +403,4 @@ fn rate_bounds(snapshot: &Snapshot) -> Option<RangeInclusive<f64>> {
                 .map(|one| records_per_second(one).unwrap_or(fastest))
                 .sum(),
     )
-}
-
-fn unread(core: &Core, group: &str, snapshot: &Snapshot, counts: &GroupCounts, visible: &Visibility) -> u64 {
-    let read = core.node().groups().topics_read(group);
-    let (logs, mut sum) = (core.node().partitions(), 0_u64);
-    for (id, topic) in snapshot
-        .topics
-        .iter()
-        .filter(|(_, topic)| visible.topic(&topic.name) && read.contains(&topic.name))
-    {
-        for (partition, view) in &topic.partitions {
-            sum = sum.saturating_add(match counts.get(&(*id, *partition)) {
-                Some(count) => count.unread + logs.records_from(*id, *partition, count.end),
-                None => view.remaining(),
-            });
-        }
-    }
-    sum
 }

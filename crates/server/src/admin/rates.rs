@@ -19,8 +19,6 @@ pub(super) struct Numbers {
     pub(super) topics: HashMap<String, i64>,
     /// By group: the sum of what it has done.
     pub(super) groups: HashMap<String, i64>,
-    /// The same by exact counts, for split groups that have them. An estimate is never compared with a count.
-    pub(super) counted: HashMap<String, i64>,
 }
 
 /// The samples of the last seconds.
@@ -56,11 +54,9 @@ impl Rates {
             .front()
             .map_or_else(Told::default, |(at_ms, before)| {
                 let elapsed_ms = now_ms.saturating_sub(*at_ms);
-                let mut groups = growth(&before.groups, &numbers.groups, elapsed_ms);
-                groups.extend(growth(&before.counted, &numbers.counted, elapsed_ms));
                 Told {
                     topics: growth(&before.topics, &numbers.topics, elapsed_ms),
-                    groups,
+                    groups: growth(&before.groups, &numbers.groups, elapsed_ms),
                 }
             });
         let newest = self.samples.back().map(|(at_ms, _)| *at_ms);

@@ -34,7 +34,7 @@ use super::state::Admin;
 use super::visibility::Visibility;
 use super::{
     brakes, broker_info, decisions, deferral, events, groups, guard, health, history, messages, offsets,
-    records, search, skip, topic_changes, topics, unread,
+    records, search, skip, topic_changes, topics,
 };
 use crate::broker::Broker;
 
@@ -285,7 +285,7 @@ async fn overview(
     RawQuery(query): RawQuery,
     Query(Rows { contains, limit }): Query<Rows>,
 ) -> Response {
-    unread::refresh(&admin, &broker).await;
+    crate::broker::lags::refresh_all(&broker).await;
     let own = if contains.is_none() && limit.is_none() {
         admin.overview(&broker, &visible)
     } else {
@@ -444,11 +444,8 @@ async fn set_paused(broker: &Arc<Broker>, group: &str, paused: bool) -> Response
     if let Err(response) = durable(broker, after).await {
         return *response;
     }
-    Json(PlannerSwitch {
-        decisions: Vec::new(),
-        suspended: broker.with(|core| core.node().groups().brakes(group).is_suspended),
-    })
-    .into_response()
+    let brakes = broker.with(|core| core.node().groups().brakes(group));
+    Json(PlannerSwitch::of(&brakes)).into_response()
 }
 
 /// Which decisions are asked for.

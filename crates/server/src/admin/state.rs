@@ -19,7 +19,6 @@ use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
 use super::sessions::Sessions;
-use super::unread::UnreadCounts;
 use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::support::log_limit::LogLimit;
@@ -54,7 +53,6 @@ struct Inner {
     registry: Option<Arc<Registry>>,
     monitor: Monitor,
     order_watch: OrderWatch,
-    unread: UnreadCounts,
     key_samples: KeySamples,
 }
 
@@ -77,7 +75,6 @@ impl Admin {
             sessions: Sessions::default(),
             monitor: Monitor::default(),
             order_watch: OrderWatch::default(),
-            unread: UnreadCounts::default(),
             key_samples: KeySamples::default(),
             streams: Arc::new(Semaphore::new(ADMIN_STREAMS_MAX)),
         }))
@@ -115,10 +112,6 @@ impl Admin {
 
     pub(super) fn order_watch(&self) -> &OrderWatch {
         &self.0.order_watch
-    }
-
-    pub(super) fn unread(&self) -> &UnreadCounts {
-        &self.0.unread
     }
 
     pub(super) fn key_samples(&self) -> &KeySamples {

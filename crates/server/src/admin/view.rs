@@ -92,7 +92,7 @@ fn elastic(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot) -> 
         never_split: state.and_then(|state| state.never_split.clone()),
         gain: snapshot
             .gain()
-            .map(|gain| super::gain::describe(gain, &monitor.recent_lag(group, &Visibility::All))),
+            .map(|gain| super::gain::describe(gain, &monitor.recent(core.node(), group, &Visibility::All))),
     }
 }
 
@@ -257,6 +257,8 @@ impl Place<'_> {
             log_end: end,
             committed: committed.unwrap_or(-1),
             lag,
+            unread: None,
+            suspended_records: 0,
             shares,
             transits,
             loose,

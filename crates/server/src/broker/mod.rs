@@ -64,8 +64,8 @@ pub(crate) struct Broker {
     pub(crate) turns: Arc<Semaphore>,
     /// Turns of the HTTP API's reads. They may wait for a schema registry, so no Kafka request shares them.
     pub(crate) http_turns: Arc<Semaphore>,
-    /// Locked while the lags of deferrals are counted.
-    lag_turn: Arc<tokio::sync::Mutex<()>>,
+    /// Locked while lags are counted. It has the moment at which the latest counts of all groups ended, if they were late.
+    lag_turn: Arc<tokio::sync::Mutex<Option<std::time::Instant>>>,
     pub(crate) scan_pool: ScanPool,
     pub(crate) logins: Logins,
     pub(crate) rights: Rights,

@@ -5,14 +5,17 @@
 //! A broker may have hundreds of thousands of committed offsets, and all are looked at under its lock: each costs one look
 //! at its topic and one at its log.
 
+use std::cell::OnceCell;
 use std::ops::RangeBounds;
 
 use anabranch_core::cursor::{Cursor, Divided};
 use anabranch_core::group::TopicsRead;
+use anabranch_core::group::account::{CommittedLag, GroupAccount, ItemizedAccount, PartitionAccount};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::log::Log;
 use anabranch_core::meta::Topic;
 use anabranch_core::node::Node;
+use anabranch_core::slots::SlotSet;
 
 use super::backend::KafkaOffsets;
 
@@ -74,6 +77,17 @@ impl Progress<'_> {
         self.found.map_or(0, |log| log.lag_from(offset))
     }
 
+    /// Returns the lag that is work for the group.
+    fn committed_lag(&self) -> CommittedLag {
+        let log = self.found.filter(|_| self.basis.is_read());
+        let none = CommittedLag {
+            key: self.key(),
+            committed: self.committed,
+            ..CommittedLag::default()
+        };
+        log.map_or(none, |log| CommittedLag::of(log, self.committed))
+    }
+
     /// Returns the first uncommitted offset that may have a record.
     pub(crate) fn first_unread(&self) -> Offset {
         self.found
@@ -93,6 +107,7 @@ pub(crate) struct GroupProgress<'a> {
     group: &'a str,
     now: Now,
     topics: TopicsRead,
+    account: OnceCell<GroupAccount<'a>>,
 }
 
 impl<'a> GroupProgress<'a> {
@@ -103,11 +118,35 @@ impl<'a> GroupProgress<'a> {
             group,
             now,
             topics: node.groups().topics_read(group),
+            account: OnceCell::new(),
         }
     }
 
     pub(crate) fn reads(&self, topic: &str) -> bool {
         self.topics.contains(topic)
+    }
+
+    /// Returns which records of a partition are done, wait, or are set apart. It has none unless the group reads it.
+    pub(crate) fn account(&self, progress: &Progress<'_>) -> PartitionAccount {
+        self.itemized(progress).total
+    }
+
+    /// Returns [`Self::account`] with the records of each slot and brake.
+    pub(crate) fn itemized(&self, progress: &Progress<'_>) -> ItemizedAccount {
+        self.group_account()
+            .itemized(&self.node.partitions(), progress.committed_lag())
+    }
+
+    /// Estimates the unread records of each of some sets of slots in a split partition.
+    pub(crate) fn records_of(&self, progress: &Progress<'_>, sets: &[SlotSet]) -> Vec<u64> {
+        self.group_account()
+            .records_of(&self.node.partitions(), progress.committed_lag(), sets)
+    }
+
+    fn group_account(&self) -> &GroupAccount<'a> {
+        let node = self.node;
+        self.account
+            .get_or_init(|| node.groups().account(&node.partitions(), self.group))
     }
 
     /// Iterates over the partitions in `keys` that have a committed offset here or an owner, in their order.

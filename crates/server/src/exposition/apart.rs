@@ -12,8 +12,6 @@ use anabranch_core::node::Node;
 use super::row::{Family, Value, level, rows};
 use super::scrape::{Group, Place, Scrape};
 use crate::broker::apart::GroupApart;
-use crate::broker::backend::KafkaOffsets;
-use crate::broker::progress::GroupProgress;
 
 rows! {
     BRAKED: Gauge "anabranch_group_braked_parts" ["consumergroup", "part", "brake"] "How many parts of the kind `key`, `topic` or `partition` are `suspended` or `limited`; absent without any";
@@ -31,7 +29,7 @@ pub(super) struct Apart {
 }
 
 impl Group {
-    /// Returns whether [`Self::divide_lags`] may find anything.
+    /// Returns whether [`Self::mark_apart`] may find anything.
     pub(super) fn may_set_apart(&self) -> bool {
         !self.brakes.parts.is_empty() || self.places.iter().any(|place| place.division.is_some())
     }
@@ -40,8 +38,8 @@ impl Group {
         self.apart.keepers.is_some()
     }
 
-    /// Divides the lag of all places if the group sets keys apart, and otherwise of those with a brake.
-    pub(super) fn divide_lags(&mut self, node: &Node, now: Now, in_kafka: &KafkaOffsets) {
+    /// Marks all places if the group sets keys apart, and otherwise those with a brake.
+    pub(super) fn mark_apart(&mut self, node: &Node, now: Now) {
         let Some(apart) = GroupApart::of(node, &self.id) else {
             return;
         };
@@ -61,21 +59,15 @@ impl Group {
                 *self.apart.withheld.entry(topic.name.clone()).or_default() += 1;
             }
         }
-        let reading = GroupProgress::new(node, &self.id, now);
-        let by_log = BTreeMap::from_iter(
-            reading
-                .all(in_kafka)
-                .filter_map(|progress| Some((progress.log?, progress))),
-        );
         for place in self.places.iter_mut().filter(|place| place.basis.is_read()) {
-            let Some(progress) = place.log.and_then(|log| by_log.get(&log)) else {
+            let Some(topic) = node.topic_by_name(&place.topic) else {
                 continue;
             };
-            if apart.keepers.is_some() || apart.has_whole(&place.topic, progress.key()) {
-                let lag = apart.lag(node, &self.id, progress);
-                let waiting = node.groups().awaiting_turn(now, &self.id, progress.key());
-                place.limited_awaits_turn = lag.limited > 0 && !waiting.is_empty();
-                place.apart = Some(lag);
+            let key = (topic.id, place.partition);
+            if apart.keepers.is_some() || apart.has_whole(&place.topic, key) {
+                let waiting = node.groups().awaiting_turn(now, &self.id, key);
+                place.limited_awaits_turn = place.account.limited > 0 && !waiting.is_empty();
+                place.is_apart = true;
             }
         }
     }
@@ -83,7 +75,7 @@ impl Group {
     /// Returns the members that read the keys which are set apart, beside those for its other records. More members
     /// cannot share a loud slot, and make no limited key faster.
     pub(super) fn members_apart(&self, needed: impl Fn(u64) -> u64) -> u64 {
-        let lags = || self.read_places().filter_map(|place| place.apart);
+        let lags = || self.read_places().filter_map(Place::apart);
         let for_loud = needed(lags().map(|lag| lag.loud).sum()).min(lags().map(|lag| lag.loud_slots).sum());
         let mut parts = self.brakes.parts.iter();
         let limits_a_key =
@@ -98,12 +90,11 @@ pub(super) fn suspended_records(scrape: &Scrape) -> Scrape {
         let held = group
             .places
             .iter()
-            .filter(|place| place.apart.is_some_and(|lag| lag.is_held));
+            .filter(|place| place.apart().is_some_and(|lag| lag.is_held));
         let places = Vec::from_iter(held.map(|place| Place {
             topic: place.topic.clone(),
-            slot_lags: Vec::new(),
             stalled: None,
-            apart: None,
+            is_apart: false,
             ..*place
         }));
         (!places.is_empty()).then(|| Group {
@@ -137,7 +128,7 @@ pub(super) fn families(scrape: &Scrape) -> Vec<Family> {
             }
         }
         for place in &group.places {
-            if let Some(lag) = place.apart.filter(|lag| lag.is_held) {
+            if let Some(lag) = place.apart().filter(|lag| lag.is_held) {
                 *suspended.entry([&group.id, &place.topic]).or_default() += lag.suspended;
             }
         }
@@ -165,21 +156,22 @@ pub(super) fn families(scrape: &Scrape) -> Vec<Family> {
 #[cfg(test)]
 mod tests {
     use anabranch_core::group::PartBrake;
+    use anabranch_core::group::account::PartitionAccount;
 
     use super::super::deferral::new_records;
     use super::super::trend::{Outlook, Trends};
     use super::*;
-    use crate::broker::apart::DividedLag;
 
     /// Four members, each good for 10 records a second, with partitions whose committed offsets stay at 100.
-    fn scrape(end: i64, lags: &[DividedLag]) -> Scrape {
-        let place = |(partition, lag): (i32, &DividedLag)| Place {
+    fn scrape(end: i64, lags: &[PartitionAccount]) -> Scrape {
+        let place = |(partition, lag): (i32, &PartitionAccount)| Place {
             topic: "t".to_owned(),
             partition,
             committed: 100,
             lag: end - 100,
             end,
-            apart: Some(*lag),
+            account: *lag,
+            is_apart: true,
             ..Place::default()
         };
         let group = Group {
@@ -222,13 +214,13 @@ mod tests {
         ("g".to_owned(), "t".to_owned())
     }
 
-    fn held(suspended: u64, quiet_from: i64) -> DividedLag {
-        DividedLag {
-            quiet: 5,
-            quiet_from,
+    fn held(suspended: u64, waiting_from: i64) -> PartitionAccount {
+        PartitionAccount {
+            waiting: 5,
+            waiting_from,
             suspended,
             is_held: true,
-            ..DividedLag::default()
+            ..PartitionAccount::default()
         }
     }
 
@@ -252,6 +244,20 @@ mod tests {
     }
 
     #[test]
+    fn suspended_records_start_no_member() {
+        let desired = |waiting| {
+            let lag = PartitionAccount {
+                waiting,
+                ..held(880, 20_000)
+            };
+            let mut scrape = scrape(20_000, &[lag]);
+            scrape.groups[0].members = 0;
+            outlook(&[scrape]).desired["g"]
+        };
+        assert_eq!([desired(0), desired(5)], [0, 1]);
+    }
+
+    #[test]
     fn a_stall_of_the_quiet_keys_shows_beside_a_suspended_key() {
         let found = outlook(&[
             scrape(20_000, &[held(19_000, 19_995)]),
@@ -262,18 +268,18 @@ mod tests {
 
     #[test]
     fn a_loud_slot_asks_for_one_member_and_a_limited_key_for_one_in_all_partitions() {
-        let loud = |records| DividedLag {
+        let loud = |records| PartitionAccount {
             loud: records,
             loud_slots: 1,
             slowed_from: Some(100),
-            ..DividedLag::default()
+            ..PartitionAccount::default()
         };
         assert_eq!(outlook(&[scrape(90_000, &[loud(80_000); 6])]).desired["g"], 1 + 6);
         assert_eq!(outlook(&[scrape(90_000, &[loud(200); 6])]).desired["g"], 1 + 2);
-        let limited = DividedLag {
+        let limited = PartitionAccount {
             limited: 80_000,
             slowed_from: Some(100),
-            ..DividedLag::default()
+            ..PartitionAccount::default()
         };
         let paced = |awaits_turn| {
             let mut scrape = scrape(90_000, &[limited; 6]);

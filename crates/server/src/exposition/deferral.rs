@@ -71,10 +71,9 @@ pub(super) fn new_records(scrape: &Scrape) -> Scrape {
             lag: i64::try_from(lags.new_records).unwrap_or(i64::MAX),
             first_unread: lags.new_from.max(place.first_unread),
             division: None,
-            slot_lags: Vec::new(),
             stalled: None,
             deferred: None,
-            apart: None,
+            is_apart: false,
             ..*place
         })
     };
@@ -98,10 +97,10 @@ pub(super) fn new_records(scrape: &Scrape) -> Scrape {
 
 impl Place {
     fn two_lags(&self) -> Option<Lags> {
-        self.deferred.or(self.apart.map(|lag| Lags {
+        self.deferred.or(self.apart().map(|lag| Lags {
             backlog: lag.slowed(),
-            new_records: lag.quiet,
-            new_from: lag.quiet_from,
+            new_records: lag.waiting,
+            new_from: lag.waiting_from,
         }))
     }
 }

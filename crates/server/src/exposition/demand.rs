@@ -1,11 +1,12 @@
 //! How many members a group could use, by its work and by the speed that scrapes have shown. Pure.
 
 use anabranch_core::elastic::{SlotCounts, Workload};
+use anabranch_core::slots::SlotSet;
+use anabranch_wire::slot::SLOTS;
 
 use super::scrape::{Group, Place};
 use super::stall_clock::StallClock;
 use super::trend::OfPlace;
-use super::unprocessed::fraction;
 use crate::broker::progress::Basis;
 
 /// The speed of a group is taken over at least so long: members commit every five seconds by default.
@@ -49,23 +50,33 @@ pub(super) struct Room {
 struct Sample {
     at_ms: u64,
     places: usize,
+    /// The committed offsets, and the records that are done after them.
     committed: i64,
     end: i64,
+    /// The records that are not set apart.
     lag: i64,
+}
+
+/// Returns the fraction of a partition's new records that some slots get. Without counts, all slots get equally many.
+fn fraction(slots: &SlotSet, counts: Option<&SlotCounts>) -> f64 {
+    match counts {
+        Some(counts) => counts.total_of(slots) as f64 / counts.total().max(1) as f64,
+        None => slots.len() as f64 / SLOTS as f64,
+    }
 }
 
 impl Demand {
     /// Adds a partition, and returns its unprocessed records.
     pub(super) fn add(&mut self, place: &Place, trend: &OfPlace, counts: Option<&SlotCounts>) -> u64 {
-        if let Some(lag) = place.apart {
-            self.unprocessed = self.unprocessed.saturating_add(lag.quiet);
+        if let Some(lag) = place.apart() {
+            self.unprocessed = self.unprocessed.saturating_add(lag.waiting);
             self.apart_per_s += trend.apart_per_s;
             if place.stalled.is_none() {
-                self.movable = self.movable.saturating_add(lag.quiet);
+                self.movable = self.movable.saturating_add(lag.waiting);
             }
             return lag.readable();
         }
-        let unprocessed = place.unprocessed(None, counts);
+        let unprocessed = place.account.readable();
         self.unprocessed = self.unprocessed.saturating_add(unprocessed);
         if place.basis == Basis::Start {
             // No member can relieve the owner before its first commit.
@@ -77,7 +88,7 @@ impl Demand {
             self.stalled_per_s += trend.arrivals_per_s * fraction(slots, counts);
             self.movable = self
                 .movable
-                .saturating_add(place.unprocessed(Some(slots), counts));
+                .saturating_add(unprocessed.saturating_sub(place.stalled_records));
         } else {
             self.movable = self.movable.saturating_add(unprocessed);
         }
@@ -118,9 +129,9 @@ impl Speed {
         let now = Sample {
             at_ms: now_ms,
             places: places().count(),
-            committed: sum(|place| place.committed),
+            committed: sum(|place| place.committed.saturating_add_unsigned(place.account.done)),
             end: sum(|place| place.end),
-            lag: sum(|place| place.lag),
+            lag: sum(|place| i64::try_from(place.account.waiting).unwrap_or(i64::MAX)),
         };
         // It is kept for when the members that it was measured on have gone.
         self.member_per_s = group.member_per_s.or(self.member_per_s);
@@ -196,6 +207,11 @@ impl Speed {
             .map(|place| place.lag)
             .fold(0, i64::saturating_add);
         if lag <= 0 && self.arrivals_per_s <= 0.0 {
+            return Some(0);
+        }
+        // Present members may be the reason why records wait with a suspended key, so the last one is not removed for them.
+        let is_all_suspended = group.read_places().all(|place| place.account.readable() == 0);
+        if present == 0 && lag > 0 && is_all_suspended {
             return Some(0);
         }
         let wanted = match group.member_per_s.or(self.member_per_s) {

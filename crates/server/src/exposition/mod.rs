@@ -43,12 +43,12 @@ mod shard;
 mod share_groups;
 mod slice_ids;
 mod stall_clock;
+mod stalled;
 mod storage;
 mod text;
 mod topics;
 mod transactions;
 mod trend;
-mod unprocessed;
 
 pub(crate) use insight::Insight;
 pub use reference::metrics_page;
@@ -129,7 +129,7 @@ pub(crate) async fn handle(
     }
     let render = move || {
         let mut outlook = if is_serving {
-            unprocessed::mark_stalls(&admin, &broker, &mut scrape);
+            stalled::mark_stalls(&admin, &broker, &mut scrape);
             insight.look(&broker, &scrape)
         } else {
             Outlook::default()

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use anabranch_core::config::GroupPattern;
 use anabranch_core::cursor::{ChainState, Divided};
 use anabranch_core::elastic::{Gain, RecordOrder, Totals};
+use anabranch_core::group::account::PartitionAccount;
 use anabranch_core::group::deferral::DeferralReport;
 use anabranch_core::group::elastic::Limiter;
 use anabranch_core::group::{Brakes, Topics};
@@ -18,8 +19,6 @@ use anabranch_core::slots::SlotSet;
 
 use super::apart::Apart;
 use super::deferral::{self, Lags};
-use super::unprocessed::{SlotLag, slot_lags};
-use crate::broker::apart::DividedLag;
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::portions::SHORT_PORTION;
 use crate::broker::progress::{Basis, GroupProgress, Progress};
@@ -109,16 +108,17 @@ pub(super) struct Place {
     pub(super) may_lose_first_unread: bool,
     /// If it is divided: how many members share it, and how many slots are on their way between them.
     pub(super) division: Option<(usize, usize)>,
-    /// Empty unless it is split.
-    pub(super) slot_lags: Vec<SlotLag>,
-    /// The slots of stalled members.
+    /// Which records of its lag are done, wait, or are set apart.
+    pub(super) account: PartitionAccount,
+    /// The slots of stalled members, and their unread records.
     pub(super) stalled: Option<Box<SlotSet>>,
+    pub(super) stalled_records: u64,
     /// Whether all its readers only wait for the rate limit.
     pub(super) awaits_turn: bool,
     /// Its two lags, if the group defers.
     pub(super) deferred: Option<Lags>,
-    /// Its lags, if it has a brake or the group sets keys apart.
-    pub(super) apart: Option<DividedLag>,
+    /// Whether it has a brake, or the group sets keys apart.
+    pub(super) is_apart: bool,
     /// Whether a reader of its limited records only waits for their limit.
     pub(super) limited_awaits_turn: bool,
 }
@@ -176,12 +176,8 @@ impl Scrape {
                 group.members > 0 || !broker.with(|core| core.node().is_group_released(&group.id))
             });
         }
-        let none = KafkaOffsets::new();
         for group in scrape.groups.iter_mut().filter(|group| group.may_set_apart()) {
-            let offsets = in_kafka.get(&group.id).map_or(&none, |offsets| &**offsets);
-            broker.with(|core| {
-                group.divide_lags(core.node(), core.group_clock.now(broker.clock.now()), offsets);
-            });
+            broker.with(|core| group.mark_apart(core.node(), core.group_clock.now(broker.clock.now())));
         }
         scrape
             .topics
@@ -207,7 +203,8 @@ impl Scrape {
             index
         });
         let group = &mut self.groups[index];
-        let stored = Vec::from_iter(GroupProgress::new(node, id, now).in_kafka(offsets));
+        let reading = GroupProgress::new(node, id, now);
+        let stored = Vec::from_iter(reading.in_kafka(offsets));
         let mut topics = BTreeSet::from_iter(group.places.iter().map(|place| place.topic.clone()));
         let stored_logs = BTreeSet::from_iter(stored.iter().map(|progress| progress.log));
         group
@@ -221,7 +218,7 @@ impl Scrape {
             if progress.basis.is_read() && topics.insert(progress.topic.name.clone()) {
                 group.add_room(node, progress.topic.id);
             }
-            group.places.push(place(node, &group.id, progress));
+            group.places.push(place(&reading, progress));
         }
     }
 
@@ -291,13 +288,15 @@ impl Scrape {
                 group.add_room(node, progress.topic.id);
             }
             let waiting = node.groups().awaiting_turn(now, id, progress.key());
-            let mut place = place(node, &group.id, progress);
+            let mut place = place(&reading, progress);
             place.deferred = group
                 .deferral
                 .as_ref()
                 .and_then(|deferral| deferral::lags(node, id, deferral, &progress));
             place.awaits_turn = waiting.len() >= place.division.map_or(1, |(holders, _)| holders.max(1));
-            done += place.slot_lags.len() * GROUP_UNITS;
+            done += place
+                .division
+                .map_or(0, |(holders, _)| (holders + 1) * GROUP_UNITS);
             group.places.push(place);
         }
         done + partitions
@@ -406,7 +405,7 @@ fn room(node: &Node, topics: &Partitions<'_>, group: &str, topic: TopicId, is_em
     }
 }
 
-fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
+fn place(reading: &GroupProgress<'_>, progress: Progress<'_>) -> Place {
     Place {
         topic: progress.topic.name.clone(),
         partition: progress.partition,
@@ -419,43 +418,49 @@ fn place(node: &Node, group: &str, progress: Progress<'_>) -> Place {
         first_unread: progress.first_unread(),
         may_lose_first_unread: progress.may_lose_first_unread(),
         division: progress.split.map(division),
-        slot_lags: slot_lags(node, group, &progress),
+        account: reading.account(&progress),
         stalled: None,
+        stalled_records: 0,
         awaits_turn: false,
         deferred: None,
-        apart: None,
+        is_apart: false,
         limited_awaits_turn: false,
     }
 }
 
 impl Place {
+    /// Returns its account if it has a brake, or the group sets keys apart.
+    pub(super) fn apart(&self) -> Option<PartitionAccount> {
+        self.is_apart.then_some(self.account)
+    }
+
     /// Returns the oldest offset that is unread, and not suspended.
     pub(super) fn from(&self) -> i64 {
-        let readable_from = self.apart.and_then(|lag| {
-            let quiet_from = (lag.quiet > 0).then_some(lag.quiet_from);
-            quiet_from.into_iter().chain(lag.slowed_from).min()
+        let readable_from = self.apart().and_then(|lag| {
+            let waiting_from = (lag.waiting > 0).then_some(lag.waiting_from);
+            waiting_from.into_iter().chain(lag.slowed_from).min()
         });
         self.uncommitted_from().max(readable_from.unwrap_or(0))
     }
 
     /// Returns the offset that moves while its members work. Quiet keys have one of their own, as new records have.
     pub(super) fn position(&self) -> i64 {
-        self.apart
+        self.apart()
             .and_then(|lag| lag.slowed_from)
             .unwrap_or(self.committed)
     }
 
     /// Returns whether [`Self::position`] may stand still without a stall.
     pub(super) fn may_stand(&self) -> bool {
-        let is_excused = |lag: DividedLag| lag.slowed_from.is_none() || self.limited_awaits_turn;
-        self.awaits_turn || self.after_backlog().is_some() || self.apart.is_some_and(is_excused)
+        let is_excused = |lag: PartitionAccount| lag.slowed_from.is_none() || self.limited_awaits_turn;
+        self.awaits_turn || self.after_backlog().is_some() || self.apart().is_some_and(is_excused)
     }
 
     /// Returns whether it has uncommitted records that members may get.
     pub(super) fn has_unread(&self) -> bool {
         self.lag > 0
             && self.after_backlog().is_none_or(|lags| lags.new_records > 0)
-            && self.apart.is_none_or(|lag| lag.readable() > 0)
+            && self.apart().is_none_or(|lag| lag.readable() > 0)
     }
 
     /// Returns the oldest offset that is unread.

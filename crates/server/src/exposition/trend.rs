@@ -233,7 +233,7 @@ impl OfPlace {
         };
         let sampled_end = before.map_or(place.end, |before| before.sampled_end);
         let apart = place
-            .apart
+            .apart()
             .map_or(0, |lag| lag.slowed().saturating_add(lag.suspended));
         let sampled_apart = before.map_or(apart, |before| before.sampled_apart);
         let (arrivals_per_s, apart_per_s) = if sampled_ms >= WINDOW_MS {

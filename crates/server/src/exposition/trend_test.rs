@@ -4,7 +4,6 @@ use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::Slot;
 
 use super::*;
-use crate::exposition::unprocessed::SlotLag;
 
 struct World {
     trends: Trends,
@@ -60,6 +59,7 @@ impl World {
         place.end += come;
         place.committed += done;
         place.lag = (place.end - place.from()).max(0);
+        place.account.waiting = place.lag.unsigned_abs();
     }
 
     fn look(&mut self) -> Outlook {
@@ -301,18 +301,9 @@ fn split(world: &mut World, others_lag: u64) -> SlotSet {
     let quarter: SlotSet = (0..1_024).filter_map(Slot::new).collect();
     let place = &mut world.group.places[0];
     place.division = Some((4, 0));
-    place.slot_lags = vec![
-        SlotLag {
-            slots: quarter.clone(),
-            log_records: place.lag.unsigned_abs(),
-            fraction_each: None,
-        },
-        SlotLag {
-            slots: SlotSet::all().difference(&quarter),
-            log_records: others_lag,
-            fraction_each: None,
-        },
-    ];
+    place.stalled_records = place.lag.unsigned_abs() / 4;
+    place.account.waiting = place.stalled_records + others_lag / 4 * 3;
+    place.account.done = place.lag.unsigned_abs() - place.account.waiting;
     quarter
 }
 
@@ -323,11 +314,6 @@ fn records_that_faster_slices_have_committed_are_not_unprocessed() {
     assert_eq!(world.topic().unprocessed, 8_000);
     split(&mut world, 400);
     assert_eq!(world.topic().unprocessed, 2_000 + 300);
-    let hot_key = [(0, 750), (4_000, 250)].map(|(slot, records)| (Slot::new(slot).unwrap(), records));
-    world
-        .trends
-        .learn_counts("g", [(LogId(1), SlotCounts::exact(hot_key))].into());
-    assert_eq!(world.topic().unprocessed, 6_000 + 100);
 }
 
 #[test]
@@ -345,7 +331,9 @@ fn the_records_of_a_stalled_member_neither_add_nor_remove_members() {
     assert_eq!(world.desired(), Some(4));
     split(&mut world, 1_600);
     assert_eq!(world.desired(), Some(6), "the others have a backlog too");
-    world.group.places[0].stalled = Some(Box::new(SlotSet::all()));
+    let place = &mut world.group.places[0];
+    place.stalled = Some(Box::new(SlotSet::all()));
+    place.stalled_records = place.account.waiting;
     assert_eq!(world.desired(), Some(4));
 }
 
@@ -368,7 +356,11 @@ fn a_stall_keeps_the_present_members_whatever_the_backlog_and_the_room() {
         world.group.stalled_members = stalled;
         world.group.idle = Some(idle);
         let slots = if is_all_stalled { SlotSet::all() } else { quarter };
-        world.group.places[0].stalled = Some(Box::new(slots));
+        let place = &mut world.group.places[0];
+        place.stalled = Some(Box::new(slots));
+        if is_all_stalled {
+            place.stalled_records = place.account.waiting;
+        }
         assert_eq!(world.desired(), Some(4), "{row:?}");
     }
 }

@@ -65,6 +65,20 @@ fn continue_command(group: &str, part: &BrakedPart, url: &AdminUrl) -> String {
     command("continue", group, &flag(&part.name), url)
 }
 
+/// Returns a line with the command that lifts the brake of a group's part, or that lists those of several.
+pub(in crate::group) fn lift_line(brakes: &GroupBrakes, url: &AdminUrl) -> Option<String> {
+    let group = &brakes.group;
+    Some(match &brakes.parts[..] {
+        [] => return None,
+        [part] if part.suspended => format!("`{}` ends the suspension.", continue_command(group, part, url)),
+        [part] => format!("`{}` ends the limit.", unlimit_command(group, part, url)),
+        _ => format!(
+            "`{}` prints the commands that lift these brakes.",
+            command("limit", group, "", url)
+        ),
+    })
+}
+
 /// Returns the command that removes a part's limit.
 fn unlimit_command(group: &str, part: &BrakedPart, url: &AdminUrl) -> String {
     let flags = format!("{} --records-per-second none", flag(&part.name));

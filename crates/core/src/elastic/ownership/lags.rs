@@ -1,35 +1,33 @@
-//! The lag of a partition on each side of its boundary, or of its quiet keys and of those that are set apart.
+//! Counts of the uncommitted records of a partition whose slots do not all stand alike.
 //!
-//! From the highest offset at which a slot resumes, every record is uncommitted, and the log knows their number. Between
-//! the lowest and the highest only a count tells, since one key may have half of the records. Counts read the log, so they
-//! are made for operators, without the lock, and no planning round depends on them. Whatever is not counted is taken as
-//! uncommitted: a lag is then too high, and never too low.
-//!
-//! Keys that are set apart have no boundary, so both of their sides are counted up to the end of the log.
+//! Such a partition has two *sides*. The first has the backlog before a boundary, or the slots that are set apart, and the
+//! second has all other records. Only a count tells how many records some slots have, since one key may have half of them.
+//! Counts read the log, so they are made for operators, without the lock, and no planning round depends on them. Whatever
+//! is not counted is taken as uncommitted: a lag is then too high, and never too low.
 
 use anabranch_wire::slot::Slot;
 
-use super::{Ownership, Positions};
-use crate::cursor::{Divided, Pieces};
+use super::Ownership;
+use crate::cursor::Pieces;
+use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::slot_schemes::slot_scheme;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::Offset;
-use crate::ordering::{Deferral, RecordsLeft};
+use crate::ordering::{Deferral, RecordsLeft, SlotScheme};
 use crate::sieve::Sieve;
 use crate::slots::SlotSet;
 
-/// The part of one side of a split partition in which some slots have committed their records, and others have not.
+/// The slots of one side of a partition, and the offsets at which they resume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Spread {
-    boundary: Option<Offset>,
+    scheme: SlotScheme,
     resume: Pieces,
-    from: Offset,
-    upto: Offset,
     /// Where the side ends.
     end: Offset,
 }
 
-/// Records that have to be counted for the lag of a split partition.
+/// Records that have to be counted for the lag of a partition.
 #[derive(Clone, Debug)]
 pub struct LagCount {
     /// The partition.
@@ -38,245 +36,213 @@ pub struct LagCount {
     pub sieve: Sieve,
     /// The lowest offset that the group still needs in the partition, except for suspended keys.
     pub lowest: Offset,
-    /// An index of [`spreads`].
+    /// The index of the side.
     side: usize,
     spread: Spread,
-    /// The slots whose records are noted one by one.
-    itemized: SlotSet,
-}
-
-/// The slots of a partition that are not for the keepers.
-#[derive(Clone, Copy)]
-pub(crate) struct SlotsApart<'a> {
-    pub(crate) later: &'a SlotSet,
-    pub(crate) held: &'a SlotSet,
-}
-
-/// The uncommitted records of a split partition with slots that are set apart, as of the latest counts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyLags {
-    /// Those of all other slots.
-    pub quiet: u64,
-    /// The lowest offset at which those resume.
-    pub quiet_from: Offset,
-    /// Each slot that is set apart.
-    pub apart: Vec<SlotLag>,
-}
-
-/// The lag of one slot that is set apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlotLag {
-    /// The slot.
-    pub slot: Slot,
-    /// Whether it is suspended.
-    pub is_held: bool,
-    /// The offset at which it resumes.
-    pub from: Offset,
-    /// Its uncommitted records.
-    pub records: u64,
+    /// When the side was last counted, in monotonic milliseconds.
+    pub(crate) counted_ms: Option<u64>,
 }
 
 /// The result of a [`LagCount`].
 #[derive(Debug)]
-pub(super) struct CountedLag {
+struct CountedLag {
     spread: Spread,
-    records: u64,
+    /// The slots that have records.
     by_slot: Vec<(Slot, u64)>,
     /// When it was noted, in monotonic milliseconds.
     at_ms: u64,
 }
 
-/// Returns the spread before the boundary, and the one from it on. Without a boundary the first has all slots.
-fn spreads(
-    positions: Positions<'_>,
-    topics: &dyn Topics,
-    tp: TopicPartition,
-    deferral: Option<&Deferral>,
-) -> [Spread; 2] {
-    let resume = positions.resume(tp).raised(topics.log_start(tp.0, tp.1));
-    let log_end = topics.log_end(tp.0, tp.1);
-    let spread = |resume: Pieces, end: Offset| Spread {
-        boundary: deferral.map(Deferral::boundary),
-        from: resume.lowest().map_or(end, |lowest| lowest.min(end)),
-        upto: resume.highest().map_or(end, |highest| highest.min(end)),
-        end,
-        resume,
-    };
-    let Some(deferral) = deferral else {
-        return [spread(resume, log_end), spread(Pieces::new(), log_end)];
-    };
-    let backlog = resume.restricted(&deferral.backlog_slots());
-    let new = resume.restricted(deferral.freed()).raised(deferral.boundary());
-    [
-        spread(backlog, deferral.boundary().min(log_end)),
-        spread(new, log_end),
-    ]
+/// The latest count of each side of each partition.
+#[derive(Debug, Default)]
+pub struct LagCounts {
+    partitions: PartitionMap<[Option<CountedLag>; 2]>,
 }
 
-/// Returns the spread of the slots that are set apart, and that of all others.
-fn key_spreads(
-    positions: Positions<'_>,
-    topics: &dyn Topics,
+/// One side of a partition, with its latest count unless a slot has gone back since.
+pub(crate) struct Side<'a> {
+    topics: &'a dyn Topics,
     tp: TopicPartition,
-    slots: SlotsApart<'_>,
-) -> [Spread; 2] {
-    let resume = positions.resume(tp).raised(topics.log_start(tp.0, tp.1));
-    let end = topics.log_end(tp.0, tp.1);
-    let apart = slots.later.union(slots.held);
-    let quiet = SlotSet::all().difference(&apart);
-    [apart, quiet].map(|side| {
-        let resume = resume.restricted(&side);
-        Spread {
-            boundary: None,
-            from: resume.lowest().map_or(end, |lowest| lowest.min(end)),
-            upto: end,
-            end,
-            resume,
+    spread: Spread,
+    counted: Option<&'a CountedLag>,
+}
+
+/// Returns `part` of `whole` of some records, rounded down; none if `whole` is 0.
+pub(crate) fn fraction_of(records: u64, part: u64, whole: u64) -> u64 {
+    let scaled = (u128::from(records) * u128::from(part)).checked_div(whole.into());
+    scaled.map_or(0, |scaled| u64::try_from(scaled).unwrap_or(u64::MAX))
+}
+
+impl LagCounts {
+    /// Notes the result of a count at a moment in monotonic milliseconds. `records` returns how many its sieve keeps of a slot.
+    pub fn note(&mut self, group: &str, count: LagCount, records: &dyn Fn(Slot) -> u64, now_ms: u64) {
+        let slots = count.spread.resume.slots();
+        let by_slot = slots.iter().map(|slot| (slot, records(slot)));
+        self.partitions.get_or_default(group, count.key)[count.side] = Some(CountedLag {
+            by_slot: by_slot.filter(|(_, records)| *records > 0).collect(),
+            spread: count.spread,
+            at_ms: now_ms,
+        });
+    }
+
+    pub(super) fn forget(&mut self, group: &str, tp: TopicPartition) {
+        self.partitions.remove(group, tp);
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.partitions.remove_group(group);
+    }
+
+    /// Returns the sides of a partition whose slots resume at these offsets. Beside a boundary, `apart` has no effect.
+    pub(crate) fn sides<'a>(
+        &'a self,
+        group: GroupView<'_>,
+        topics: &'a dyn Topics,
+        tp: TopicPartition,
+        resume: &Pieces,
+        apart: &SlotSet,
+    ) -> [Side<'a>; 2] {
+        let scheme = slot_scheme(group, topics, tp);
+        let resume = resume.raised(topics.log_start(tp.0, tp.1));
+        let log_end = topics.log_end(tp.0, tp.1);
+        let side = |index: usize, resume: Pieces, end: Offset| {
+            let spread = Spread {
+                scheme: scheme.clone(),
+                resume,
+                end,
+            };
+            let counted = self.partitions.get(group.id, tp);
+            let counted = counted.and_then(|sides| sides[index].as_ref());
+            Side {
+                topics,
+                tp,
+                counted: counted.filter(|counted| counted.still_bounds(&spread)),
+                spread,
+            }
+        };
+        let Some(deferral) = scheme.deferral() else {
+            let others = resume.restricted(&SlotSet::all().difference(apart));
+            return [
+                side(0, resume.restricted(apart), log_end),
+                side(1, others, log_end),
+            ];
+        };
+        let backlog = resume.restricted(&deferral.backlog_slots());
+        let new = resume.restricted(deferral.freed()).raised(deferral.boundary());
+        [
+            side(0, backlog, deferral.boundary().min(log_end)),
+            side(1, new, log_end),
+        ]
+    }
+}
+
+impl Side<'_> {
+    /// Returns the offset at which each of its slots resumes.
+    pub(crate) fn resume(&self) -> &Pieces {
+        &self.spread.resume
+    }
+
+    /// Returns the lowest of those offsets, or its end if that is lower.
+    pub(crate) fn start(&self) -> Offset {
+        let end = self.spread.end;
+        self.resume().lowest().map_or(end, |lowest| lowest.min(end))
+    }
+
+    /// Returns the records of all slots from its slowest one on.
+    pub(crate) fn bound(&self) -> u64 {
+        self.between(self.start(), self.spread.end)
+    }
+
+    /// Returns the records that its latest count has found; `None` without a count.
+    pub(crate) fn counted(&self) -> Option<u64> {
+        self.counted_of(self.resume())
+    }
+
+    /// Returns the records of all slots that no count has covered.
+    pub(crate) fn uncounted(&self) -> u64 {
+        let counted_to = self.counted.map_or(Offset::MIN, |counted| counted.spread.end);
+        self.between(self.start().max(counted_to), self.spread.end)
+    }
+
+    /// Returns its uncommitted records, if its slots have all that are not counted.
+    pub(crate) fn records(&self) -> u64 {
+        let counted = self.counted().unwrap_or(0);
+        self.bound().min(counted.saturating_add(self.uncounted()))
+    }
+
+    /// Returns how many of [`Self::records`] some slots have. Without a count, all of its slots have equally many.
+    pub(crate) fn records_of(&self, slots: &SlotSet) -> u64 {
+        let own = self.resume().restricted(slots);
+        if let (Some(counted), Some(all)) = (self.counted_of(&own), self.counted()) {
+            return counted.saturating_add(fraction_of(self.uncounted(), counted, all));
         }
-    })
-}
+        let all = self.resume().slots().len() as u64;
+        let each = own
+            .iter()
+            .map(|(from, slots)| fraction_of(self.between(from, self.spread.end), slots.len() as u64, all));
+        each.fold(0, u64::saturating_add)
+    }
 
-fn between(topics: &dyn Topics, tp: TopicPartition, from: Offset, upto: Offset) -> u64 {
-    if from < upto {
-        topics.records_between(tp.0, tp.1, from, upto)
-    } else {
-        0
+    /// Returns the count that would change its figures, if there is one. `index` is its place among the sides. Where the
+    /// sides `overlap` in the log, only a count tells which of them has a record.
+    pub(crate) fn wanted(&self, index: usize, overlap: bool, lowest: Offset) -> Option<LagCount> {
+        let spread = &self.spread;
+        let is_current = self.counted.is_some_and(|counted| {
+            counted.spread.resume == spread.resume && (!overlap || counted.spread.end == spread.end)
+        });
+        let is_uneven = overlap || spread.resume.len() > 1;
+        (is_uneven && !is_current && self.start() < spread.end).then(|| LagCount {
+            key: self.tp,
+            sieve: spread
+                .resume
+                .sieve(Some(spread.end))
+                .with_scheme(spread.scheme.clone()),
+            lowest,
+            side: index,
+            spread: spread.clone(),
+            counted_ms: self.counted.map(|counted| counted.at_ms),
+        })
+    }
+
+    fn counted_of(&self, pieces: &Pieces) -> Option<u64> {
+        let counted = self.counted?;
+        let slots = pieces.slots();
+        let own = counted.by_slot.iter().filter(|(slot, _)| slots.contains(*slot));
+        let records = own.map(|(_, records)| *records).fold(0, u64::saturating_add);
+        let end = counted.spread.end;
+        Some(records.min(self.between(pieces.lowest().unwrap_or(end), end)))
+    }
+
+    fn between(&self, from: Offset, upto: Offset) -> u64 {
+        if from < upto {
+            self.topics.records_between(self.tp.0, self.tp.1, from, upto)
+        } else {
+            0
+        }
     }
 }
 
 impl Ownership {
-    /// Returns the records from the slowest slot of each side on. Without a boundary all are backlog.
+    /// Returns the records from the slowest slot of each side of a boundary on. Without a boundary all are new.
     pub(in crate::elastic) fn lag_bound(
         &self,
         group: GroupView<'_>,
         topics: &dyn Topics,
         tp: TopicPartition,
     ) -> RecordsLeft {
-        let deferral = group.split_cursor(tp).and_then(Divided::deferral);
-        let sides = spreads(self.positions(group), topics, tp, deferral);
-        let [backlog, new] = sides.map(|spread| between(topics, tp, spread.from, spread.end));
+        let [backlog, new] = self.sides(group, topics, tp).map(|side| side.bound());
         RecordsLeft { backlog, new }
     }
 
-    /// Returns the uncommitted records of each side, as of the latest counts. Without a boundary all are backlog.
+    /// Returns the uncommitted records of each side of a boundary, as of the latest counts. Without a boundary all are new.
     pub(in crate::elastic) fn counted_lag(
         &self,
         group: GroupView<'_>,
         topics: &dyn Topics,
         tp: TopicPartition,
     ) -> RecordsLeft {
-        let deferral = group.split_cursor(tp).and_then(Divided::deferral);
-        let sides = spreads(self.positions(group), topics, tp, deferral);
-        let [backlog, new] = [0, 1].map(|side| {
-            let spread = &sides[side];
-            let bound = between(topics, tp, spread.from, spread.end);
-            let counted = self.latest_count(group.id, tp, side);
-            let counted = counted.filter(|counted| counted.still_bounds(spread));
-            counted.map_or(bound, |counted| {
-                let later = between(topics, tp, counted.spread.upto, spread.end);
-                bound.min(counted.records.saturating_add(later))
-            })
-        });
+        let [backlog, new] = self.sides(group, topics, tp).map(|side| side.records());
         RecordsLeft { backlog, new }
-    }
-
-    /// Returns the lags of a split partition by keys. Records that came after the latest counts are left out, since
-    /// their side is not known.
-    pub(crate) fn key_lags(
-        &self,
-        group: GroupView<'_>,
-        topics: &dyn Topics,
-        tp: TopicPartition,
-        slots: SlotsApart<'_>,
-    ) -> KeyLags {
-        let [apart, quiet] = key_spreads(self.positions(group), topics, tp, slots);
-        let counted = |side, spread: &Spread| {
-            let counted = self.latest_count(group.id, tp, side);
-            counted.filter(|counted| counted.still_bounds(spread))
-        };
-        let of_apart = counted(0, &apart);
-        let slot_count = apart.resume.slots().len() as u64;
-        let mut lags = Vec::new();
-        for (from, resuming) in apart.resume.iter() {
-            let bound = between(topics, tp, from, apart.end);
-            lags.extend(resuming.iter().map(|slot| {
-                let found = of_apart.and_then(|counted| counted.by_slot.iter().find(|(own, _)| *own == slot));
-                SlotLag {
-                    slot,
-                    is_held: slots.held.contains(slot),
-                    from,
-                    records: found.map_or(bound.div_ceil(slot_count), |(_, records)| bound.min(*records)),
-                }
-            }));
-        }
-        let bound = between(topics, tp, quiet.from, quiet.end);
-        KeyLags {
-            quiet: counted(1, &quiet).map_or(bound, |counted| bound.min(counted.records)),
-            quiet_from: quiet.from,
-            apart: lags,
-        }
-    }
-
-    /// Returns the counts that would change [`Self::counted_lag`] or [`Self::key_lags`] in a group, those with the oldest
-    /// result first.
-    pub(crate) fn lag_counts<'a>(
-        &self,
-        group: GroupView<'_>,
-        topics: &dyn Topics,
-        apart: impl Fn(TopicPartition) -> Option<SlotsApart<'a>>,
-    ) -> Vec<LagCount> {
-        let mut wanted = Vec::new();
-        for (tp, split) in group.split_cursors() {
-            let apart = apart(tp);
-            let sides = match apart {
-                Some(slots) => key_spreads(self.positions(group), topics, tp, slots),
-                None => spreads(self.positions(group), topics, tp, split.deferral()),
-            };
-            // The planner's counts begin after a suspended slot too, and share their tally with these.
-            let lowest = apart.map_or(sides[0].from, |slots| {
-                let later = sides[0].resume.restricted(slots.later).lowest();
-                later.map_or(sides[1].from, |later| later.min(sides[1].from))
-            });
-            for (side, spread) in sides.into_iter().enumerate() {
-                let counted = self.latest_count(group.id, tp, side);
-                if spread.from < spread.upto && !counted.is_some_and(|counted| counted.is_of(&spread)) {
-                    let sieve = spread.resume.sieve(Some(spread.upto));
-                    wanted.push(LagCount {
-                        key: tp,
-                        sieve: sieve.with_scheme(split.slot_scheme().clone()),
-                        lowest,
-                        side,
-                        itemized: match apart {
-                            Some(_) if side == 0 => spread.resume.slots(),
-                            _ => SlotSet::empty(),
-                        },
-                        spread,
-                    });
-                }
-            }
-        }
-        let counted = |count: &LagCount| self.latest_count(group.id, count.key, count.side);
-        wanted.sort_by_key(|count| counted(count).map(|counted| counted.at_ms));
-        wanted
-    }
-
-    /// Notes the result of a count. `records` returns how many its sieve keeps of some slots.
-    pub(crate) fn note_lag(
-        &mut self,
-        group: &str,
-        count: LagCount,
-        records: &dyn Fn(&SlotSet) -> u64,
-        now_ms: u64,
-    ) {
-        if let Some(split) = self.splits.get_mut(group, count.key) {
-            let of_slot = |slot| (slot, records(&SlotSet::from_iter([slot])));
-            split.counted_lags[count.side] = Some(CountedLag {
-                spread: count.spread,
-                records: records(&SlotSet::all()),
-                by_slot: count.itemized.iter().map(of_slot).collect(),
-                at_ms: now_ms,
-            });
-        }
     }
 
     /// Iterates over the split partitions of all groups.
@@ -284,28 +250,32 @@ impl Ownership {
         self.splits.iter().map(|(group, tp, _)| (group, tp))
     }
 
-    fn latest_count(&self, group: &str, tp: TopicPartition, side: usize) -> Option<&CountedLag> {
-        self.splits.get(group, tp)?.counted_lags[side].as_ref()
+    fn sides<'a>(
+        &'a self,
+        group: GroupView<'_>,
+        topics: &'a dyn Topics,
+        tp: TopicPartition,
+    ) -> [Side<'a>; 2] {
+        let resume = self.positions(group).resume(tp);
+        self.lag_counts
+            .sides(group, topics, tp, &resume, &SlotSet::empty())
     }
 }
 
 impl CountedLag {
-    fn is_of(&self, spread: &Spread) -> bool {
-        let own = &self.spread;
-        own.boundary == spread.boundary && own.upto == spread.upto && own.resume == spread.resume
-    }
-
     /// Returns whether the slots are the same, and none has gone back since.
     fn still_bounds(&self, spread: &Spread) -> bool {
-        let has_gone_back = self.spread.resume.iter().any(|(then, slots)| {
-            let mut lower = spread
-                .resume
-                .iter()
-                .filter(|(now, _)| *now < then.min(self.spread.upto));
-            lower.any(|(_, others)| !others.is_disjoint(slots))
-        });
-        self.spread.boundary == spread.boundary
-            && self.spread.resume.slots() == spread.resume.slots()
-            && !has_gone_back
+        let own = &self.spread;
+        let has_gone_back = || {
+            own.resume.iter().any(|(then, slots)| {
+                let mut lower = spread.resume.iter().filter(|(now, _)| *now < then.min(own.end));
+                lower.any(|(_, others)| !others.is_disjoint(slots))
+            })
+        };
+        let boundary = |spread: &Spread| spread.scheme.deferral().map(Deferral::boundary);
+        boundary(own) == boundary(spread)
+            && own.scheme.ordinary() == spread.scheme.ordinary()
+            && own.resume.slots() == spread.resume.slots()
+            && !has_gone_back()
     }
 }

@@ -13,6 +13,7 @@
 //! - `small_ids`: who has had the few slice ids that JavaScript can represent; `expired_ids`: those whose holder may be
 //!   frozen; `id_shortage`: where they run out;
 //! - `losses`: how many records were deleted before a split group had committed them;
+//! - `lags`: the latest counts of uncommitted records, for operators;
 //! - `handovers`: decisions whose slots have not all arrived.
 //!
 //! Operations:
@@ -58,8 +59,8 @@ mod unsplit;
 use std::collections::BTreeMap;
 
 pub use id_shortage::SliceIdShortage;
-pub(crate) use lags::SlotsApart;
-pub use lags::{KeyLags, LagCount, SlotLag};
+pub use lags::{LagCount, LagCounts};
+pub(crate) use lags::{Side, fraction_of};
 pub(super) use pending_grants::PendingGrants;
 pub(super) use placements::{places_by_load, whole_owner};
 
@@ -92,6 +93,7 @@ pub(crate) struct Ownership {
     early_ids: BTreeMap<TopicPartition, EarlyIds>,
     shortages: BTreeMap<String, id_shortage::GroupShortages>,
     losses: losses::Losses,
+    pub(crate) lag_counts: LagCounts,
     layouts: BTreeMap<String, layouts::Layout>,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
@@ -106,8 +108,6 @@ struct Split {
     returned_ms: BTreeMap<String, u64>,
     floors: IdFloors,
     deletions: losses::Deletions,
-    /// The latest counts before the boundary, and from it on.
-    counted_lags: [Option<lags::CountedLag>; 2],
     /// The chains from before the start of the broker.
     recovered: Vec<SliceId>,
     /// Whether the broker has revoked the partition for a move since its last reader left.
@@ -269,6 +269,7 @@ impl Ownership {
         if !group.view().is_split(tp) {
             self.splits.remove(group.id, tp);
             if was_split {
+                self.lag_counts.forget(group.id, tp);
                 self.last_records.remove(group.id, tp);
                 self.ended_splits.push((group.id.to_owned(), tp));
             }
@@ -313,6 +314,7 @@ impl Ownership {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.splits.remove_group(group);
+        self.lag_counts.forget_group(group);
         self.grants.forget_group(group);
         self.placements.forget_group(group);
         self.handovers.forget_group(group);

@@ -83,7 +83,7 @@ impl Ownership {
         key: &[u8],
         to: Offset,
     ) {
-        self.split_mut(group.id, tp).counted_lags = Default::default();
+        self.lag_counts.forget(group.id, tp);
         let result = self.edit_cursor(group, tp, |edit| edit.resume_key(key, to));
         debug_assert_eq!(result, Some(Ok(())));
     }
@@ -182,7 +182,7 @@ impl Ownership {
             self.grants.refill(group.id, tp, refill);
             self.handovers.refill(group.id, tp, refill);
         }
-        self.split_mut(group.id, tp).counted_lags = Default::default();
+        self.lag_counts.forget(group.id, tp);
         let result = self.edit_cursor(group, tp, |edit| edit.set_own_slot(key, slot));
         debug_assert_eq!(result, Some(Ok(())));
     }

@@ -373,6 +373,12 @@ impl Tenants {
         Some(if loud.is_empty() { next_round_ms } else { now_ms })
     }
 
+    /// Returns the slots of a partition that the layout keeps from the keepers; `None` without a layout.
+    pub(crate) fn later_slots(&self, group: &str, tp: TopicPartition) -> Option<&SlotSet> {
+        let state = self.groups.get(group).filter(|state| state.is_active)?;
+        Some(&state.partitions.get(&tp)?.sides.later)
+    }
+
     /// Returns the layout of a group for operators, if it has one.
     pub(crate) fn report(&self, sources: KeySources<'_>) -> Option<KeyLayout> {
         let state = self

@@ -85,6 +85,15 @@ impl History {
         self.events.front().map(|event| event.at_ms)
     }
 
+    /// Returns the time of the latest event of some kinds within a period, without decoding any. Times are in milliseconds
+    /// since 1970.
+    pub fn latest_ms(&self, kinds: &[EventKind], period: std::ops::Range<i64>) -> Option<i64> {
+        let newest_first = self.events.iter().rev();
+        let mut recent = newest_first.take_while(|event| event.at_ms >= period.start);
+        let found = recent.find(|event| event.at_ms < period.end && kinds.contains(&event.kind));
+        found.map(|event| event.at_ms)
+    }
+
     /// Returns whether older events were dropped.
     pub fn is_truncated(&self) -> bool {
         self.next_id > self.events.len() as u64

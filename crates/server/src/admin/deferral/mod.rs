@@ -148,7 +148,7 @@ impl<'a> Target<'a> {
             let refreshed = broker.backend.refresh_topic(&topic).await;
             refreshed.map_err(|why| unavailable("unavailable", &why))?;
         }
-        lags::refresh(broker, vec![self.group.to_owned()], lags::PLAN_WAIT).await;
+        lags::refresh(broker, self.group, lags::PLAN_WAIT).await;
         let plan = broker.plan_deferral(self.group, request);
         if matches!(plan, Ok(_) | Err(NotDeferred::NoLag { .. })) {
             let checked = broker.with(|core| {

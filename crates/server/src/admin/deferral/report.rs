@@ -29,7 +29,7 @@ enum Mood {
 /// Returns the deferral of a group, in the phase `none` if it has none.
 pub(in crate::admin) async fn current(broker: &Arc<Broker>, visible: &Visibility, group: &str) -> Deferral {
     if broker.with(|core| core.node().groups().is_deferring(group)) {
-        lags::refresh(broker, vec![group.to_owned()], lags::STATUS_WAIT).await;
+        lags::refresh(broker, group, lags::STATUS_WAIT).await;
     }
     broker.with(|core| {
         let now = core.group_clock.now(broker.clock.now());

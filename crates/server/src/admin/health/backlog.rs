@@ -1,6 +1,6 @@
 //! Adds a group's unread records to its facts, and how its members cope with them.
 //!
-//! What the group has set apart is left out: it says nothing about whether the members keep up.
+//! What the group has set apart is kept separately: it says nothing about whether the members keep up.
 
 use std::collections::BTreeMap;
 
@@ -39,43 +39,25 @@ pub(super) fn add_backlog(
     let group = facts.group.clone();
     let logs = node.partitions();
     let reading = GroupProgress::new(node, &group, now);
+    // Whether the planner knows an owner for all unread records.
+    let mut is_all_owned = true;
     for one in reading.all(in_kafka).filter(|one| visible.topic(&one.topic.name)) {
         facts.has_offsets |= one.basis.is_committed();
-        if apart.is_some_and(|apart| apart.has_whole(&one.topic.name, one.key())) {
-            continue;
+        let account = reading.account(&one);
+        let unread = account.waiting + account.deferred - account.unstable;
+        facts.unread += unread;
+        facts.unstable += account.unstable;
+        facts.slowed += account.slowed();
+        facts.suspended += account.suspended;
+        if one.basis == Basis::Start {
+            facts.before_first_commit += unread;
+        } else if node.groups().cursor_of(&group, one.key()).is_none()
+            || node.groups().barrier_ahead(&group, one.key()).is_some()
+        {
+            // The planner does not know Kafka's offset, and gives slices no work beyond a barrier.
+            is_all_owned &= unread == 0;
         }
-        match one.basis {
-            Basis::Commit => {}
-            Basis::Start => {
-                facts.unread += one.lag();
-                facts.before_first_commit += one.lag();
-                continue;
-            }
-            Basis::FormerCommit | Basis::Assignment => continue,
-        }
-        let topic = one.topic.id;
-        let partition = one.partition;
-        if node.groups().cursor_of(&group, one.key()).is_none() {
-            // The planner does not know Kafka's offset.
-            facts.unread += one.lag();
-            continue;
-        }
-        let view = snapshot.and_then(|all| all.topics.get(&topic)?.partitions.get(&partition));
-        let unstable = logs
-            .records_between(
-                topic,
-                partition,
-                logs.log_end(topic, partition).max(one.committed),
-                one.end,
-            )
-            .min(one.lag());
-        let unread = view.map_or(one.lag().saturating_sub(unstable), |view| {
-            view.remaining().min(one.lag())
-        });
-        let by_keys = apart.and_then(|apart| apart.keys.get(&one.key()));
-        facts.unread += by_keys.map_or(unread, |lags| lags.quiet.min(unread));
-        facts.unstable += unstable;
-        facts.is_split |= one.split.is_some();
+        facts.is_split |= one.basis.is_read() && one.split.is_some();
     }
     let Some(snapshot) = snapshot else { return };
     // The unread records of each owner, and the topic with the most.
@@ -93,7 +75,10 @@ pub(super) fn add_backlog(
             fullest = fullest.max(Some((view.remaining(), *id)));
             match &view.reading {
                 Reading::Plain(unsplit) => {
-                    let Some(holder) = &unsplit.holder else { continue };
+                    let Some(holder) = &unsplit.holder else {
+                        is_all_owned &= unsplit.remaining == 0;
+                        continue;
+                    };
                     *loads.entry(holder).or_default() += unsplit.remaining;
                     if unsplit.without_position && !in_kafka.contains_key(&(*id, *partition)) {
                         facts
@@ -115,6 +100,8 @@ pub(super) fn add_backlog(
                     }
                 }
                 Reading::Divided(split) => {
+                    is_all_owned &= split.transits.iter().all(|transit| transit.remaining == 0)
+                        && split.loose.iter().all(|loose| loose.remaining == 0);
                     for (holder, slice) in &split.shares {
                         *loads.entry(holder).or_default() += slice.remaining;
                     }
@@ -123,9 +110,9 @@ pub(super) fn add_backlog(
         }
     }
     let keepers = apart.and_then(|apart| apart.keepers.as_ref());
+    let keepers = keepers.filter(|keepers| !keepers.is_empty());
     let reads_quiet_keys = |member: &str| keepers.is_none_or(|keepers| keepers.contains(member));
     loads.retain(|member, unread| *unread > 0 && reads_quiet_keys(member));
-    let is_all_owned = loads.values().sum::<u64>() >= facts.unread - facts.before_first_commit;
     facts.keeps_up = is_all_owned
         && loads.iter().all(|(member, unread)| {
             let progress = snapshot.members.get(*member).map(|one| &one.progress);

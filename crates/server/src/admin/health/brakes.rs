@@ -4,7 +4,7 @@ use anabranch_core::group::elastic::Limiter;
 
 use super::plural;
 use crate::admin::model::{GroupBrakes, Health};
-use crate::admin::monitor::drain;
+use crate::admin::monitor::drain::Recent;
 
 const AWAITS_COMMIT: &str = "A member gets no more records until it commits. If the application commits rarely or never, \
     raise elastic.rate.ahead.ms.";
@@ -44,7 +44,7 @@ fn describe_suspension(health: &mut Health, brakes: &GroupBrakes) {
     let group = &health.group;
     health.stalls.clear();
     health.bottleneck = None;
-    health.drain = drain::forecast(&[], true).filter(|_| health.unread > 0);
+    health.drain = Recent::default().forecast(true).filter(|_| health.unread > 0);
     if brakes.stopped {
         "suspended".clone_into(&mut health.condition);
         health.summary = format!("Group {group} is suspended, with {unread}.");

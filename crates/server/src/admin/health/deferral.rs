@@ -1,6 +1,6 @@
 //! The state of a group that defers. It has two lags, and their sum shows neither a backlog nor its end.
 
-use super::diagnosis::duration;
+use super::diagnosis::outlook;
 use crate::admin::model::{Deferral, Health};
 
 const CONDITION: &str = "deferring";
@@ -14,19 +14,16 @@ pub(super) const BY_LAG: [&str; 5] = [
     "backlog",
 ];
 
-/// Replaces the diagnosis of a group that advances. `speed_up` says what helps its backlog.
-pub(super) fn diagnose(health: &mut Health, deferral: &Deferral, speed_up: &str) {
+/// Replaces the diagnosis of a group that advances. `speed_up` says what helps its backlog, and `suspended`
+/// is the number of its suspended records.
+pub(super) fn diagnose(health: &mut Health, deferral: &Deferral, speed_up: &str, suspended: u64) {
     // A partition without a commit says nothing about the others, unless it seems to be stalled.
     let advances = BY_LAG.contains(&health.condition.as_str())
         || (health.condition == "no-offsets" && health.stalls.is_empty());
     if !advances {
         return;
     }
-    let outlook = match health.drain.map(|drain| drain.empty_in_ms) {
-        Some(Some(ms)) => format!(" It will have caught up in about {}.", duration(ms)),
-        Some(None) => " It is not catching up.".to_owned(),
-        None => String::new(),
-    };
+    let outlook = outlook(health.drain, suspended);
     health.summary = format!("{}{outlook}", deferral.summary);
     health.action = match &deferral.waits_for {
         Some(why) if !deferral.is_pending() => Some(format!("Its end waits because {why}.")),
@@ -80,7 +77,7 @@ mod tests {
             }),
             ..Health::default()
         };
-        diagnose(&mut health, &deferral, "Add members.");
+        diagnose(&mut health, &deferral, "Add members.", 0);
         describe(&mut health, deferral);
         health
     }

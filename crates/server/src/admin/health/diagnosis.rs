@@ -9,7 +9,7 @@ use super::advice::{COMMON_STALL, LOST_AFTER_SPLIT};
 use super::keepers::member_name;
 use super::ordering::{hot_key_action, hot_key_name};
 use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
-use crate::admin::monitor::drain;
+use crate::admin::monitor::drain::Recent;
 use crate::admin::outlook::Drain;
 
 /// Stalls in a response.
@@ -103,11 +103,15 @@ pub(super) struct Facts {
     pub(super) without_offset: Option<String>,
     /// The records at which the owners of such partitions started. They are no proof of a stall: some groups never commit.
     pub(super) uncommitted_starts: Vec<Stall>,
+    /// The unread records that show whether the members keep up: without the unstable, slowed and suspended ones.
     pub(super) unread: u64,
     /// Those of them in partitions without a committed offset.
     pub(super) before_first_commit: u64,
     /// Uncommitted records after the last stable offsets.
     pub(super) unstable: u64,
+    /// The unread records that are loud or limited.
+    pub(super) slowed: u64,
+    pub(super) suspended: u64,
     /// Whether the planner sees no member behind, and a stream has brought all unread records since their commits.
     pub(super) keeps_up: bool,
     /// How long the members need for their unread records; `None` if that is not known.
@@ -115,6 +119,7 @@ pub(super) struct Facts {
     pub(super) stalls: Vec<Stall>,
     pub(super) hot_keys: Vec<HotKey>,
     pub(super) samples: Vec<LagSample>,
+    pub(super) recent: Recent,
 }
 
 struct Diagnosis {
@@ -174,23 +179,30 @@ impl Facts {
                 self.group, diagnosis.predicate
             ),
             action: diagnosis.action.map(str::to_owned),
+            unread: self.readable() + self.suspended,
             group: self.group,
-            unread: self.unread,
             stalls: self.stalls,
             hot_keys: self.hot_keys,
             ..Health::default()
         }
     }
 
+    /// Returns the unread records that are not suspended.
+    fn readable(&self) -> u64 {
+        self.unread + self.unstable + self.slowed
+    }
+
     fn drain(&self) -> Option<Drain> {
         let is_stopped =
             self.client_ids.is_empty() || self.stalls.iter().any(|stall| !stall.commits_elsewhere);
-        drain::forecast(&self.samples, is_stopped).filter(|_| self.unread > 0)
+        self.recent
+            .forecast(is_stopped)
+            .filter(|_| self.unread + self.slowed > 0)
     }
 
     /// Diagnoses a group that does not advance, or not everywhere.
     fn standstill(&self) -> Option<Diagnosis> {
-        let unread = plural(self.unread, "unread record");
+        let unread = plural(self.readable() + self.suspended, "unread record");
         if self.client_ids.is_empty() {
             let (here, action) = if self.may_be_elsewhere {
                 (
@@ -211,7 +223,7 @@ impl Facts {
             return Some(found(
                 "no-members",
                 format!("has no members{here}{backlog}"),
-                (self.unread > 0).then_some(if self.was_split() {
+                (self.readable() > 0).then_some(if self.was_split() {
                     LOST_AFTER_SPLIT
                 } else {
                     action
@@ -268,8 +280,10 @@ impl Facts {
 
     fn progress(&self) -> Diagnosis {
         let unread = plural(self.unread, "unread record");
+        // The members' rates still include a stall, or the time before a reset.
         let work = self
             .work_ms
+            .filter(|ms| *ms < BACKLOG_MS_MIN || !self.recent.is_settling())
             .map(|ms| format!(", about {} of work at its members' rates", duration(ms)))
             .unwrap_or_default();
         let is_short = self.unread == self.before_first_commit
@@ -395,6 +409,20 @@ impl Facts {
 
     fn name(&self, member: &str) -> String {
         member_name(member, &self.client_ids)
+    }
+}
+
+/// Returns a sentence on a drain time, after a space; nothing without one. It says if `suspended` records are left out.
+pub(super) fn outlook(drain: Option<Drain>, suspended: u64) -> String {
+    let subject = if suspended > 0 {
+        "Apart from the suspended records, it"
+    } else {
+        "It"
+    };
+    match drain.map(|drain| drain.empty_in_ms) {
+        Some(Some(ms)) => format!(" {subject} will have caught up in about {}.", duration(ms)),
+        Some(None) => format!(" {subject} is not catching up."),
+        None => String::new(),
     }
 }
 

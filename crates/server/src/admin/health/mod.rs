@@ -35,7 +35,6 @@ use super::deferral::report;
 use super::durably::unavailable;
 use super::messages::read_off_worker;
 use super::model::{Deferral, Health, LagHistory};
-use super::monitor::drain;
 use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::state::Admin;
@@ -101,8 +100,8 @@ pub(super) async fn take(
     if let Some(view) = broker.share_view(&group) {
         let is_stopped = view.members == 0;
         let mut health = share_groups::examine(&broker, &visible, sees_records, view).await;
-        let samples = admin.monitor().recent_lag(&group, &visible);
-        health.drain = drain::forecast(&samples, is_stopped).filter(|_| health.unread > 0);
+        let recent = broker.with(|core| admin.monitor().recent(core.node(), &group, &visible));
+        health.drain = recent.forecast(is_stopped).filter(|_| health.unread > 0);
         ordering::describe(&mut health, &broker, &visible).await;
         return Ok(health);
     }
@@ -116,9 +115,7 @@ pub(super) async fn take(
     let mut unsplit = 0..HOT_PARTITIONS_MAX;
     fullest.retain(|one| one.count.is_none() || unsplit.next().is_some());
     let counted = groups::count_with(&broker, &group, &fullest).await;
-    if broker.with(|core| GroupApart::of(core.node(), &group).is_some()) {
-        lags::refresh(&broker, vec![group.clone()], lags::STATUS_WAIT).await;
-    }
+    lags::refresh(&broker, &group, lags::STATUS_WAIT).await;
     let may_read = |topic: &str| sees_records && visible.records(topic);
     let mut set_apart = None;
     let snapshot = broker.look_at(&group, &counted).map(|(snapshot, _)| snapshot);
@@ -135,17 +132,18 @@ pub(super) async fn take(
             broker.clock.now(),
         );
         if let Some(apart) = &apart {
-            // Those keys and partitions have sentences of their own.
-            fullest
-                .retain(|one| !apart.keys.contains_key(&one.key) && !apart.withheld.contains_key(&one.key));
             let viewer = apart::Viewer {
                 visible: &visible,
                 may_read: &may_read,
             };
             let now = core.group_clock.now(broker.clock.now());
-            set_apart = Some(Report::new(core.node(), now, &facts, apart, &in_kafka, &viewer));
+            let report = Report::new(core.node(), now, &facts, apart, &in_kafka, &viewer);
+            // Those keys and partitions have sentences of their own.
+            fullest.retain(|one| !report.has_slots_in(one.key) && !apart.withheld.contains_key(&one.key));
+            set_apart = Some(report);
         }
         facts.stalls = admin.monitor().stalls(core.node(), &group, snapshot.as_ref());
+        facts.recent = admin.monitor().recent(core.node(), &group, &visible);
         Some(facts)
     });
     let Some(mut facts) = facts else {
@@ -199,9 +197,10 @@ pub(super) async fn take(
     let deferring = Some(report::current(&broker, &visible, &facts.group).await).filter(Deferral::is_active);
     let speed_up = facts.speed_up_deferred();
     let client_ids = facts.client_ids.clone();
+    let suspended = facts.suspended;
     let mut health = facts.into_health();
     if let Some(deferring) = &deferring {
-        deferral::diagnose(&mut health, deferring, speed_up);
+        deferral::diagnose(&mut health, deferring, speed_up, suspended);
     }
     if let Some(report) = set_apart {
         report.describe(&mut health);

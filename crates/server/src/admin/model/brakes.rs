@@ -173,6 +173,19 @@ pub struct PlannerSwitch {
     /// Whether the group is suspended, which neither request changes.
     #[serde(default)]
     pub suspended: bool,
+    /// Whether a key, a topic or a partition of it is suspended, which neither request changes; absent if none is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended_in_part: bool,
+}
+
+impl PlannerSwitch {
+    pub(crate) fn of(brakes: &anabranch_core::group::Brakes) -> Self {
+        Self {
+            decisions: Vec::new(),
+            suspended: brakes.is_suspended,
+            suspended_in_part: brakes.suspended_parts().next().is_some(),
+        }
+    }
 }
 
 /// Changes the limits of a group, or the rate limit of a key, a topic or a partition. A limit that is absent stays, and

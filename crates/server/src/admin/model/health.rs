@@ -44,7 +44,7 @@ pub struct Health {
     /// The members that read only partitions without a backlog, and get no slice of one; absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keepers: Option<crate::admin::outlook::Keepers>,
-    /// Records that are not yet processed.
+    /// Records that are not yet processed, also suspended ones.
     pub unread: u64,
     /// When the lag will be gone; absent without a backlog, and until that is measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -212,7 +212,4 @@ pub struct LagSample {
     pub left: u32,
     /// Slice holders that splits have added; negative after merges.
     pub splits: i64,
-    /// An estimate of the records within `lag` that faster slices have committed.
-    #[serde(skip)]
-    pub(crate) committed_ahead: u64,
 }

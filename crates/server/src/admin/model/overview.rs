@@ -137,6 +137,9 @@ pub struct GroupRow {
     pub lag: u64,
     /// Records that are not yet processed: less than `lag` where members of a split partition are ahead of the slowest.
     pub unread: u64,
+    /// Those of them in suspended keys, topics and partitions; absent if there are none.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub suspended_records: u64,
     /// Records per second that it processes; `None` until measured.
     pub out_rate: Option<f64>,
     /// Whether an operator has paused the planner for the group.

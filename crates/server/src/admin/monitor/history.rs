@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::components::Components;
+use super::drain;
 use crate::admin::model::LagSample;
 
 /// Samples in an hour.
@@ -22,10 +24,6 @@ pub(super) struct TopicLag {
     pub(super) oldest_ms: Option<std::num::NonZeroI64>,
     /// Slice holders beyond one for each partition.
     pub(super) further_holders: u32,
-    /// An estimate of those `records` that faster slices have committed.
-    pub(super) committed_ahead: u64,
-    /// Whether other members will not relieve a slowest slice, so that its lag decides when the backlog is gone.
-    pub(super) waits_for_slowest: bool,
 }
 
 /// A group at one time.
@@ -34,6 +32,8 @@ pub(super) struct GroupSample {
     /// Hashes of the member ids.
     pub(super) members: BTreeSet<u64>,
     pub(super) topics: BTreeMap<String, TopicLag>,
+    /// By topic.
+    pub(super) components: BTreeMap<String, Components>,
 }
 
 #[derive(Debug)]
@@ -51,6 +51,8 @@ struct GroupHistory {
     changes: VecDeque<MemberChange>,
     /// Each value holds from its round on. Before the first there was no lag.
     series: BTreeMap<String, VecDeque<(u64, TopicLag)>>,
+    /// By round and topic: the components of those series, for as long as a drain time needs them.
+    components: BTreeMap<u64, BTreeMap<String, Components>>,
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +108,7 @@ impl History {
                 }
                 series.len() > 1 || lag != TopicLag::default()
             });
+            group.note_components(round, sample.components);
         }
     }
 
@@ -118,8 +121,24 @@ impl History {
         self.latest(group, SAMPLES_MAX, shown)
     }
 
+    /// Returns the samples that a drain time is made from, summed over the topics that are `shown`.
+    pub(super) fn recent(&self, group: &str, shown: impl Fn(&str) -> bool) -> Vec<drain::Sample> {
+        let lags = self.latest(group, drain::SAMPLES_MAX, &shown);
+        let rounds = self.rounds - lags.len() as u64..;
+        let history = self.groups.get(group);
+        Vec::from_iter(rounds.zip(lags).map(|(round, lag)| {
+            let topics = history.and_then(|history| history.components.get(&round));
+            let of_shown = topics.into_iter().flatten().filter(|(topic, _)| shown(topic));
+            let mut components = Components::new();
+            for (component, own) in of_shown.flat_map(|(_, components)| components) {
+                components.entry(*component).or_default().add(*own);
+            }
+            drain::Sample { lag, components }
+        }))
+    }
+
     /// Returns the last `count` samples of [`Self::of`].
-    pub(super) fn latest(&self, group: &str, count: usize, shown: impl Fn(&str) -> bool) -> Vec<LagSample> {
+    fn latest(&self, group: &str, count: usize, shown: impl Fn(&str) -> bool) -> Vec<LagSample> {
         let Some(group) = self.groups.get(group) else {
             return Vec::new();
         };
@@ -146,10 +165,6 @@ impl History {
                             .oldest_ms
                             .map(|oldest| time_ms.saturating_sub(oldest.get()).max(0).unsigned_abs());
                         sample.lag = sample.lag.saturating_add(lag.records);
-                        if series.back().is_some_and(|(_, newest)| !newest.waits_for_slowest) {
-                            sample.committed_ahead =
-                                sample.committed_ahead.saturating_add(lag.committed_ahead);
-                        }
                         sample.lag_ms = sample.lag_ms.zip(age_ms).map(|(one, other)| one.max(other));
                     }
                 }
@@ -164,6 +179,15 @@ impl History {
 }
 
 impl GroupHistory {
+    fn note_components(&mut self, round: u64, mut topics: BTreeMap<String, Components>) {
+        self.components
+            .retain(|noted, _| round - noted < drain::SAMPLES_MAX as u64);
+        topics.retain(|topic, _| self.series.contains_key(topic));
+        if !topics.is_empty() {
+            self.components.insert(round, topics);
+        }
+    }
+
     fn note_members(&mut self, round: u64, members: BTreeSet<u64>) {
         // The members of the first round have outlived a restart or a takeover.
         if round > 0 && members != self.members {
@@ -193,13 +217,13 @@ mod tests {
                     records,
                     oldest_ms,
                     further_holders,
-                    ..TopicLag::default()
                 },
             )
         };
         GroupSample {
             members: members.iter().copied().collect(),
             topics: topics.iter().map(lag).collect(),
+            ..GroupSample::default()
         }
     }
 

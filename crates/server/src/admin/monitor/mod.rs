@@ -1,14 +1,13 @@
 //! Samples all groups in the background, so that the first look during an incident already has their past: the lag of
 //! the last hour (`history`), and for how long positions have not moved (`stalls`). It changes nothing in a group.
 
+mod components;
 pub(super) mod drain;
 mod history;
 mod share_demand;
 mod share_groups;
-mod slices;
 mod stalls;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroI64;
@@ -32,6 +31,7 @@ use crate::broker::unread::{self, OldestUnread};
 use crate::broker::{Broker, lags};
 use crate::support::on_thread;
 use crate::support::shutdown::Phase;
+use components::Component;
 use history::{GroupSample, History};
 use share_demand::ShareDemand;
 pub(super) use stalls::{FOLLOW_SKIP_MS, STALL_MS_MIN};
@@ -39,6 +39,9 @@ use stalls::{FirstRecord, Place, Wait, Waits};
 
 /// The time between two rounds.
 const INTERVAL_MS: u64 = 5_000;
+
+/// An event in a group's history that is further from the latest round does not affect its drain time.
+const DISTURBED_MS_MAX: i64 = 90_000;
 
 /// Positions that are followed, and those among them of groups without members.
 const POSITIONS_MAX: usize = 100_000;
@@ -51,7 +54,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(1);
 /// Takes samples for as long as it is polled.
 pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     loop {
-        lags::refresh_deferrals(&broker).await;
+        lags::refresh_all(&broker).await;
         let admin = admin.clone();
         let sampled = Arc::clone(&broker);
         on_thread(move || admin.monitor().sample(&sampled)).await;
@@ -93,8 +96,6 @@ struct Round {
     /// When it began, by the groups' clock.
     at: Now,
     waits: BTreeMap<String, Waits>,
-    /// The groups with lag in split partitions, the most first.
-    split_groups: Vec<String>,
 }
 
 /// A group as it was seen under the lock.
@@ -102,7 +103,6 @@ struct Round {
 struct Observed {
     sample: GroupSample,
     backlogs: Vec<Backlog>,
-    split_lag: u64,
     is_suspended: bool,
     /// The partitions that no member may get.
     withheld: BTreeSet<(TopicId, i32)>,
@@ -118,6 +118,13 @@ struct Backlog {
     positions: Vec<Offset>,
     /// The offsets that an operator has skipped.
     skipped: BTreeSet<Offset>,
+    /// Its components with records, and the offsets at which those resume.
+    starts: Vec<(Component, Offset)>,
+}
+
+/// Returns whether a record with a timestamp has waited for longer than a few commits take.
+fn is_old(time_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(time_ms) >= drain::YOUNG_MS
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -138,13 +145,15 @@ impl Monitor {
         lock(&self.history).of(group, |topic| visible.topic(topic))
     }
 
-    /// Returns the samples that a [`drain::forecast`] looks at.
-    pub(super) fn recent_lag(&self, group: &str, visible: &Visibility) -> Vec<LagSample> {
-        lock(&self.history).latest(group, drain::SAMPLES_MAX, |topic| visible.topic(topic))
-    }
-
-    pub(super) fn split_groups(&self, most: usize) -> Vec<String> {
-        self.latest().split_groups.iter().take(most).cloned().collect()
+    /// Returns what the drain time of a group is made from.
+    pub(super) fn recent(&self, node: &Node, group: &str, visible: &Visibility) -> drain::Recent {
+        let at_ms = self.latest().at.wall_ms;
+        let period = at_ms - DISTURBED_MS_MAX..at_ms + DISTURBED_MS_MAX;
+        let events = node.groups().histories().get(group);
+        drain::Recent {
+            samples: lock(&self.history).recent(group, |topic| visible.topic(topic)),
+            disturbed_ms: events.and_then(|events| events.latest_ms(&drain::DISTURBANCES, period)),
+        }
     }
 
     /// Returns whether [`Self::stalls`] may find any.
@@ -196,11 +205,9 @@ impl Monitor {
                 }
             }
             group.date(broker, &mut waits, |place| known(place).is_some(), &mut may_read);
+            group.age_components(broker, &waits, now.wall_ms);
             round.waits.insert(id.clone(), waits);
         }
-        groups.sort_by_key(|(_, group)| Reverse(group.split_lag));
-        let split = groups.iter().take_while(|(_, group)| group.split_lag > 0);
-        round.split_groups = split.map(|(id, _)| id.clone()).collect();
         *lock(&self.latest) = Arc::new(round);
         let mut demand = BTreeMap::new();
         let mut members_max = None;
@@ -258,7 +265,7 @@ impl Monitor {
                 };
                 let reading = GroupProgress::new(node, id, now);
                 for progress in reading.within((after.take().map_or(Unbounded, Excluded), Unbounded)) {
-                    done += group.add(node, id, &progress, &mut followed);
+                    done += group.add(node, id, &reading, &progress, &self.member_hasher, &mut followed);
                     if broker.ends_portion(done) {
                         after = Some((progress.topic.id, progress.partition));
                         break;
@@ -278,10 +285,11 @@ impl Monitor {
             let seen = BTreeSet::from_iter(group.backlogs.iter().map(|backlog| backlog.key));
             broker.with(|core| {
                 let node = core.node();
-                for progress in GroupProgress::new(node, &id, now).in_kafka(&offsets) {
+                let reading = GroupProgress::new(node, &id, now);
+                for progress in reading.in_kafka(&offsets) {
                     let key = (progress.topic.id, progress.partition);
                     if !seen.contains(&key) && node.groups().cursor_of(&id, key).is_none() {
-                        group.add(node, &id, &progress, &mut followed);
+                        group.add(node, &id, &reading, &progress, &self.member_hasher, &mut followed);
                     }
                 }
             });
@@ -292,7 +300,15 @@ impl Monitor {
 
 impl Observed {
     /// Adds a partition, and its positions to `followed`. Returns the units of work.
-    fn add(&mut self, node: &Node, group: &str, progress: &Progress<'_>, followed: &mut usize) -> usize {
+    fn add(
+        &mut self,
+        node: &Node,
+        group: &str,
+        reading: &GroupProgress<'_>,
+        progress: &Progress<'_>,
+        hasher: &RandomState,
+        followed: &mut usize,
+    ) -> usize {
         if !progress.basis.is_read() {
             return 1;
         }
@@ -302,7 +318,6 @@ impl Observed {
                 .chains()
                 .filter(|(_, chain)| chain.state() == ChainState::Held)
                 .count();
-            self.split_lag = self.split_lag.saturating_add(lag);
         } else if lag == 0 {
             return 1;
         }
@@ -310,11 +325,15 @@ impl Observed {
         topic.records = topic.records.saturating_add(lag);
         topic.further_holders += holders.saturating_sub(1) as u32;
         let is_withheld = self.withheld.contains(&progress.key());
-        if is_withheld {
-            // No member works on these records, so they are no part of the drain time.
-            topic.committed_ahead = topic.committed_ahead.saturating_add(lag);
-        } else {
-            slices::add_lead(topic, node, group, progress);
+        let sums = self
+            .sample
+            .components
+            .entry(progress.topic.name.clone())
+            .or_default();
+        let mut starts = Vec::new();
+        for part in components::of(node, group, reading, progress, hasher) {
+            sums.entry(part.component).or_default().add(part.lag);
+            starts.extend((part.lag.records > 0).then_some((part.component, part.from)));
         }
         let most = if self.sample.members.is_empty() {
             IDLE_POSITIONS_MAX
@@ -340,6 +359,7 @@ impl Observed {
                 last_stable: log.last_stable_offset(),
                 positions: positions.iter().map(|position| position.offset).collect(),
                 skipped: skipped.cloned().unwrap_or_default(),
+                starts,
             });
         }
         2 + holders * SHORT_PORTION
@@ -407,6 +427,31 @@ impl Observed {
                 .and_then(NonZeroI64::new)
                 .filter(|time| time.is_positive());
             topic.oldest_ms = topic.oldest_ms.into_iter().chain(time_ms).min();
+        }
+    }
+
+    /// Notes which components have old records. Call it after [`Self::date`]. An oldest batch that it has not read
+    /// counts as being as old as its topic's, and any other that is not in memory as old.
+    fn age_components(&mut self, broker: &Broker, waits: &Waits, now_ms: i64) {
+        for backlog in &self.backlogs {
+            let Some(sums) = self.sample.components.get_mut(&backlog.topic) else {
+                continue;
+            };
+            let offsets = &backlog.offsets;
+            let wait = waits.get(&(backlog.key, offsets.start));
+            let topic = self.sample.topics.get(&backlog.topic);
+            let topic_ms = topic.and_then(|topic| topic.oldest_ms).map(NonZeroI64::get);
+            for (component, from) in &backlog.starts {
+                let time_ms = match wait.filter(|_| *from <= offsets.start) {
+                    Some(wait) => wait.time_ms.or(topic_ms),
+                    None => match unread::oldest(broker, backlog.log, *from, offsets.end, false) {
+                        OldestUnread::Absent => continue,
+                        found => found.header().map(|header| header.max_timestamp),
+                    },
+                };
+                sums.entry(*component).or_default().is_old |=
+                    time_ms.is_none_or(|at_ms| is_old(at_ms, now_ms));
+            }
         }
     }
 }

@@ -8,9 +8,10 @@ use std::num::NonZeroI64;
 use anabranch_core::meta::Resource;
 use anabranch_core::share::Order;
 
-use super::Monitor;
+use super::components::{Component, ComponentLag};
 use super::history::GroupSample;
 use super::share_demand::DemandSample;
+use super::{Monitor, is_old};
 use crate::broker::{Broker, ShareView, unread};
 
 /// Returns `group.share.max.size`.
@@ -83,6 +84,19 @@ impl Monitor {
             let time_ms = header.and_then(|header| NonZeroI64::new(header.max_timestamp.max(0)));
             topic.oldest_ms = topic.oldest_ms.into_iter().chain(time_ms).min();
         }
+        let now_ms = broker.clock.now().wall_ms;
+        sample
+            .components
+            .extend(sample.topics.iter().map(|(name, topic)| {
+                let lag = ComponentLag {
+                    records: topic.records,
+                    is_old: topic
+                        .oldest_ms
+                        .is_none_or(|time_ms| is_old(time_ms.get(), now_ms)),
+                    slots: 0,
+                };
+                (name.clone(), [(Component::Waiting, lag)].into())
+            }));
         sample
     }
 }

@@ -1,8 +1,11 @@
 //! The figures of a deferral: with a hot key, and in partitions without a commit.
 
+use std::collections::BTreeMap;
+
 use super::super::steering::{fetch_at, fetcher};
 use super::fixture::{FIRST, Incident};
 use crate::cursor::Record;
+use crate::elastic::SlotCounts;
 use crate::group::deferral::{DeferralPartition, DeferralReport, NotDeferred};
 use crate::group::{OffsetLookup, Topics};
 use crate::ids::Offset;
@@ -19,16 +22,17 @@ impl Incident {
 
     /// Makes the counts that the lags need, and returns their number.
     pub(super) fn count_lags(&mut self) -> usize {
-        let counts = self.bench.coordinator.lag_counts(&self.bench.topics, "g");
+        let account = self.bench.coordinator.account(&self.bench.topics, "g");
+        let counts = account.counts_wanted(&self.bench.topics, &BTreeMap::new());
         let number = counts.len();
         for count in counts {
             let sieve = &count.sieve;
             let all = (FIRST..sieve.to()).map(|offset| self.record(sieve.scheme(), offset));
             let kept = all.filter(|Record { offset, slot }| sieve.keeps(*slot, *offset));
-            let records = kept.count() as u64;
+            let records = SlotCounts::exact(kept.map(|record| (record.slot, 1)));
             self.bench
                 .coordinator
-                .note_lag(self.bench.now, "g", count, &|_| records);
+                .note_lag(self.bench.now, "g", count, &|slot| records.get(slot));
         }
         number
     }

@@ -1,5 +1,6 @@
 //! `group defer` from its start to its end. `elastic::layout::problem` has the tests of who gets which slots.
 
+mod account;
 mod fixture;
 mod keys;
 mod lags;

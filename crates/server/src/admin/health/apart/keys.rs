@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anabranch_core::group::account::SlotLag;
 use anabranch_core::group::{Part, PartBrake};
-use anabranch_core::ids::Offset;
+use anabranch_core::ids::{Offset, TopicId};
 use anabranch_core::node::Node;
 use anabranch_wire::slot::Slot;
 
@@ -52,7 +53,13 @@ struct SlotPlace {
 }
 
 /// Returns an entry for each braked key, and one for each other slot that is set apart and has records.
-pub(super) fn find(node: &Node, group: &str, apart: &GroupApart, viewer: &Viewer<'_>) -> Vec<SlotApart> {
+pub(super) fn find(
+    node: &Node,
+    group: &str,
+    apart: &GroupApart,
+    by_partition: &BTreeMap<(TopicId, i32), Vec<SlotLag>>,
+    viewer: &Viewer<'_>,
+) -> Vec<SlotApart> {
     let groups = node.groups();
     let topics = node.partitions();
     let read = node.topics_read_by(group);
@@ -66,7 +73,7 @@ pub(super) fn find(node: &Node, group: &str, apart: &GroupApart, viewer: &Viewer
         })
     }));
     let mut loud = BTreeMap::<Slot, SlotApart>::new();
-    for (key, lags) in &apart.keys {
+    for (key, lags) in by_partition {
         let Some(topic) = node
             .topic_by_id(key.0)
             .filter(|topic| viewer.visible.topic(&topic.name))
@@ -76,7 +83,7 @@ pub(super) fn find(node: &Node, group: &str, apart: &GroupApart, viewer: &Viewer
         let scheme = groups.slot_scheme(&topics, group, *key);
         let values = braked.iter().filter_map(|entry| entry.braked.as_ref());
         let slots = Vec::from_iter(values.map(|(value, _)| scheme.ordinary().slot_of_value(value)));
-        for lag in &lags.apart {
+        for lag in lags {
             let add = |entry: &mut SlotApart, may_sample: bool| {
                 entry.records += lag.records;
                 entry.places.extend(may_sample.then(|| SlotPlace {

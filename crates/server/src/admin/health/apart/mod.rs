@@ -4,12 +4,15 @@
 mod keys;
 mod partitions;
 
+use std::collections::BTreeMap;
+
 use anabranch_core::group::Part;
-use anabranch_core::ids::Now;
+use anabranch_core::group::account::SlotLag;
+use anabranch_core::ids::{Now, TopicId};
 use anabranch_core::node::Node;
 
 use super::deferral::BY_LAG;
-use super::diagnosis::{Facts, duration, grouped};
+use super::diagnosis::{Facts, grouped, outlook};
 use super::{member_names, plural};
 use crate::admin::model::{Apart, Health};
 use crate::admin::visibility::Visibility;
@@ -35,6 +38,8 @@ pub(super) struct Report {
     has_keys: bool,
     has_slowed: bool,
     has_suspended: bool,
+    /// The slots that are set apart in each partition that has some.
+    by_partition: BTreeMap<(TopicId, i32), Vec<SlotLag>>,
     slots: Vec<SlotApart>,
     /// The sentences that follow those on the keys.
     partitions: Vec<String>,
@@ -54,10 +59,9 @@ impl Report {
         let is_visible = |part: &&Part| part.topic().is_none_or(|topic| viewer.visible.topic(topic));
         let mut report = Self {
             group: group.to_owned(),
-            has_keys: apart.keepers.is_some() || apart.brakes.has_keys(),
+            has_keys: apart.keepers.is_some(),
             has_slowed: apart.limited_parts().any(|part| is_visible(&part)),
             has_suspended: apart.brakes.suspended_parts().any(|part| is_visible(&part)),
-            slots: keys::find(node, group, apart, viewer),
             partitions: partitions::braked(apart, viewer.visible),
             ..Self::default()
         };
@@ -65,12 +69,17 @@ impl Report {
         let reading = GroupProgress::new(node, group, now);
         for progress in reading.all(in_kafka) {
             if progress.basis.is_read() && viewer.visible.topic(&progress.topic.name) {
-                let lag = apart.lag(node, group, &progress);
-                document.quiet_records += lag.quiet;
+                let account = reading.itemized(&progress);
+                let lag = account.total;
+                document.quiet_records += lag.waiting + lag.deferred;
                 document.slowed_records += lag.slowed();
                 document.suspended_records += lag.suspended;
+                if !account.slots.is_empty() {
+                    report.by_partition.insert(progress.key(), account.slots);
+                }
             }
         }
+        report.slots = keys::find(node, group, apart, &report.by_partition, viewer);
         report.has_slowed |= document.slowed_records > 0;
         document.keepers = apart.keepers.iter().flatten().cloned().collect();
         if !document.keepers.is_empty() {
@@ -103,6 +112,11 @@ impl Report {
             document.warnings.push(text.to_owned());
         }
         report
+    }
+
+    /// Returns whether a partition has slots that are set apart.
+    pub(super) fn has_slots_in(&self, partition: (TopicId, i32)) -> bool {
+        self.by_partition.contains_key(&partition)
     }
 
     /// Returns the lags, as the words after "its lag is".
@@ -139,16 +153,8 @@ impl Report {
         };
         let lags = self.lags();
         let document = &mut self.document;
-        health.unread = document.quiet_records + document.slowed_records + document.suspended_records;
-        // The committed offsets that a drain time goes by stay at a suspended key.
-        if self.has_keys && self.has_suspended {
-            health.drain = None;
-        }
         if BY_LAG.contains(&health.condition.as_str()) {
-            let outlook = match health.drain.and_then(|drain| drain.empty_in_ms) {
-                Some(ms) => format!(" It will have caught up in about {}.", duration(ms)),
-                None => String::new(),
-            };
+            let outlook = outlook(health.drain, document.suspended_records);
             health.summary = format!("Group {} {what}: its lag is {lags}.{outlook}", health.group);
             CONDITION.clone_into(&mut health.condition);
         } else {
@@ -195,7 +201,6 @@ mod tests {
             health.summary,
             "Group g has set keys apart: its lag is 1 record of quiet keys, 4,800 of loud or limited keys, and 300 suspended."
         );
-        assert_eq!(health.unread, 5_101);
     }
 
     #[test]

@@ -43,6 +43,11 @@ fn a_stall_outweighs_the_former_rate() {
         facts.stalls = vec![stall(0, true)];
     });
     check("no-members", "and 9,000 unread", |facts| facts.client_ids.clear());
+    check("stalled", "with 9,900 unread records", |facts| {
+        facts.stalls = vec![stall(0, false)];
+        facts.slowed = 880;
+        facts.suspended = 20;
+    });
 }
 
 #[test]
@@ -115,23 +120,15 @@ fn a_burst_is_no_trend_and_a_frequent_key_is_no_limit() {
     check("backlog", "about 3 min", |facts| {
         facts.samples = samples([0, 9_500, 9_000]);
     });
-    let measured = |lags: [u64; 4]| {
-        let sample = |(number, lag): (i64, u64)| LagSample {
-            time_ms: number * 5_000,
-            lag,
-            ..LagSample::default()
-        };
-        Vec::from_iter((0..).zip(lags).map(sample))
-    };
     check(
         "backlog",
         "records, and will have caught up in about 15 min.",
         |facts| {
-            facts.samples = measured([9_160, 9_110, 9_060, 9_010]);
+            facts.recent = Recent::of_waiting([9_160, 9_110, 9_060, 9_010]);
         },
     );
     check("backlog", "records, and is not catching up.", |facts| {
-        facts.samples = measured([9_000, 9_100, 8_990, 9_000]);
+        facts.recent = Recent::of_waiting([9_000, 9_100, 8_990, 9_000]);
     });
     let hot = |unread| {
         vec![HotKey {
