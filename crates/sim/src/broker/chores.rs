@@ -50,7 +50,10 @@ impl Process {
             Chore::Clean => self.clean(ctx, life),
             Chore::Retention => self.retain(ctx, life),
             Chore::Plan if self.is_planned_later(ctx) => return false,
-            Chore::Plan => self.plan(ctx, life),
+            Chore::Plan => {
+                self.show_accounts(ctx, settings);
+                self.plan(ctx, life);
+            }
             Chore::Queues => self.count_queues(ctx, life),
             Chore::Brake => self.brake(ctx, life, settings.braking),
             Chore::Defer => match settings.deferring {

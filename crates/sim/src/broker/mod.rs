@@ -9,6 +9,7 @@
 //!         at moments that chance chooses                       net --> client
 //! ```
 
+mod account;
 pub mod brakes;
 mod chores;
 mod cleaning;

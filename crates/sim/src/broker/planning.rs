@@ -32,6 +32,8 @@ pub(super) struct Planning {
     next_ms: Option<u64>,
     /// When a recall that has failed is repeated, monotonic milliseconds.
     recall_ms: Option<u64>,
+    /// From when the accounts of the groups are checked again, in milliseconds since the start of the run.
+    pub(super) next_account_ms: u64,
 }
 
 #[derive(Debug, Default)]

@@ -118,7 +118,7 @@ impl Process {
         tenancy.schedule(ctx, life);
     }
 
-    fn groups_with_tenants(&self) -> Vec<String> {
+    pub(super) fn groups_with_tenants(&self) -> Vec<String> {
         let is_served = |id: &&String| {
             ![moves::GROUP, LONELY_GROUP].contains(&id.as_str())
                 && self.owner.iter().all(|owner| owner.serves(Item::Group(id)))

@@ -48,12 +48,14 @@
 //! | `replays` | a seek to a time is not cut short |
 //! | `deferrals`, `boundary` | `group defer` loses and repeats nothing, keeps the sides apart, and ends |
 //! | `tenants` | a suspended key or partition is not delivered, and holds nothing else up; keepers are apart from loud keys |
+//! | `account` | the records that operators are shown add up to those that no member has processed |
 //! | `chains` | a chain keeps no empty slices, and its position does not slip |
 //! | `strangers` | who cannot live with shares stays out of it |
 //! | `scripts` | a reader that looks like a member gets all records, and changes no group |
 //! | `outside` | 5: outsiders see a plain offset, the lowest |
 //! | `agreement`, `durability`, and the bytes below | 6 and 7: the log stays as it is, also for those who read slices |
 
+pub mod account;
 pub mod agreement;
 pub mod barriers;
 pub mod batches;
