@@ -363,7 +363,14 @@ impl Sources<'_> {
         let searches = self.delivery.searches(group, self.ownership, tp);
         let count = |pieces: &Pieces| self.count_pieces(tp, pieces);
         let is_queue = self.splits_queues(tp.0);
+        let receivers = self
+            .ownership
+            .grants()
+            .of_partition(group.id, tp)
+            .map(|(id, _)| id);
+        let is_sharer = |id: &&String| group.sharers(tp).is_some_and(|sharers| sharers.contains_key(*id));
         let mut view = DividedView {
+            receivers: receivers.filter(is_sharer).cloned().collect(),
             one_position: self.ownership.may_unsplit(group, self.topics, tp)
                 && positions.with_live(tp, |live| split.resume(live).len() <= 1),
             ..DividedView::default()

@@ -29,7 +29,7 @@ impl Occupancy {
 
     /// Returns whether these moves add a member beyond the limit. One holder may replace another. Slots that have no
     /// owner or return to it may go to any member, or their records would stop.
-    fn is_exceeded_by(mut self, moves: &[&Move]) -> bool {
+    pub(crate) fn is_exceeded_by(mut self, moves: &[&Move]) -> bool {
         let is_stopped = |one: &&Move| one.from.is_none() || one.how == How::Return;
         let before = self.holders.len();
         self.apply(moves.iter().copied().filter(is_stopped));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem::{Extent, Holders};
 use super::sources::{Goal, Sources, held_slots, holders, stays};
-use crate::cursor::Pieces;
+use crate::cursor::{Fault, Pieces};
 use crate::elastic::control::estimate;
 use crate::elastic::gate::{Authority, Relayout};
 use crate::elastic::planner::Purpose;
@@ -34,7 +34,7 @@ impl Sources<'_> {
         let moves_to = |extent| {
             let all = problem.lay_out(&roles, extent).into_iter();
             let all = all.filter(|(tp, _)| authority != Authority::Limit || self.exceeds_limit(*tp));
-            Vec::from_iter(all.flat_map(|(tp, wanted)| self.moves(tp, wanted)))
+            Vec::from_iter(all.flat_map(|(tp, wanted)| self.within_limit(tp, self.moves(tp, wanted))))
         };
         let necessary = moves_to(match authority {
             Authority::Operator => Extent::Even,
@@ -63,6 +63,18 @@ impl Sources<'_> {
             boundaries: goal.deferred.len(),
             proposals,
         }
+    }
+
+    /// Leaves only the grants of a partition's moves if the others would exceed its limit. They do that while a holder
+    /// that is to leave may not revoke yet.
+    fn within_limit(&self, tp: TopicPartition, mut moves: Vec<Move>) -> Vec<Move> {
+        if !moves.is_empty()
+            && !self.ownership.planted().is(Fault::LayoutIgnoresLimit)
+            && self.occupancy(tp).is_exceeded_by(&Vec::from_iter(&moves))
+        {
+            moves.retain(|one| one.from.is_none());
+        }
+        moves
     }
 
     fn reference(&self, (topic, partition): TopicPartition) -> PartitionRef {

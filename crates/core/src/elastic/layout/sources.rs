@@ -252,8 +252,11 @@ impl<'a> Sources<'a> {
     }
 
     pub(crate) fn occupancy(&self, tp: TopicPartition) -> Occupancy {
+        // The planner names co-partitioned topics by the first, also where that one's partition is withheld.
+        let siblings = self.ownership.siblings().of(self.group.id, tp);
+        let read = siblings.first().filter(|_| !siblings.contains(&tp));
         Occupancy {
-            holders: holders(self.group, self.ownership, tp),
+            holders: holders(self.group, self.ownership, *read.unwrap_or(&tp)),
             members_max: self.members_max(tp),
         }
     }
@@ -261,7 +264,7 @@ impl<'a> Sources<'a> {
     /// Returns the limit that allows the fewest members, among those of a partition and its siblings.
     pub(super) fn lowest_limit(&self, tp: TopicPartition) -> Option<SplitLimit<'a>> {
         let siblings = self.ownership.siblings().of(self.group.id, tp).into_iter();
-        let limits = siblings.filter_map(|tp| self.snapshot.limit(tp));
+        let limits = siblings.chain([tp]).filter_map(|tp| self.snapshot.limit(tp));
         limits.min_by_key(|limit| limit.members_max())
     }
 

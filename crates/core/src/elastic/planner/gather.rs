@@ -392,7 +392,9 @@ fn of(topic: TopicId, view: &TopicView, partition: i32) -> PartitionRef {
 
 /// How many members share a partition, those that slots are on their way to included.
 fn sharers(divided: &DividedView) -> u32 {
-    sharing(divided).len() as u32
+    let mut members = sharing(divided);
+    members.extend(&divided.receivers);
+    members.len() as u32
 }
 
 /// Those members.

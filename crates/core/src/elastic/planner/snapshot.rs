@@ -270,6 +270,8 @@ pub struct DividedView {
     pub transits: Vec<Transit>,
     /// Slots that nobody has: their fence has opened, or their holder is gone.
     pub loose: Vec<Loose>,
+    /// The members with a pending grant, also of slots that another member still holds.
+    pub receivers: BTreeSet<MemberId>,
     /// Whether the partition could be unsplit: all slots resume at one offset, and no member's offsets would fall.
     pub one_position: bool,
 }

@@ -2,6 +2,7 @@
 
 mod apart;
 mod drift;
+mod list;
 mod moves;
 mod partitions;
 mod settling;
@@ -17,6 +18,7 @@ use super::outage::Revocations;
 use super::time::seconds;
 pub(super) use apart::kinds_apart;
 pub(super) use drift::Drift;
+pub(super) use list::Oracle;
 use moves::Moves;
 pub(super) use partitions::PartitionWait;
 pub(super) use settling::Settling;
@@ -53,26 +55,6 @@ const MERGE_GRACE_S: f64 = 15.0;
 
 /// For how long a group is watched after its slices should have merged.
 pub(super) const MERGE_WATCH_S: f64 = 60.0;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Oracle {
-    Untouched,
-    NeverSlower,
-    NoHarmLasts,
-    OthersFlow,
-    NoLongWait,
-    NeverMixes,
-    Help,
-    Ends,
-    Settles,
-    FewMoves,
-    Even,
-    Together,
-    Retention,
-    Outage,
-    NoLoss,
-    KeyOrder,
-}
 
 /// What *help* asks of an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,65 +160,6 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
     };
     let calm_s = drained_s.max(application.calm_from_s) + commit_s;
     calm_s + application.merge_delay_s() + MERGE_GRACE_S + 2.0 * handover_s(application, history)
-}
-
-impl Oracle {
-    pub(super) const ALL: [Self; 16] = [
-        Self::Untouched,
-        Self::NeverSlower,
-        Self::NoHarmLasts,
-        Self::OthersFlow,
-        Self::NoLongWait,
-        Self::NeverMixes,
-        Self::Help,
-        Self::Ends,
-        Self::Settles,
-        Self::FewMoves,
-        Self::Even,
-        Self::Together,
-        Self::Retention,
-        Self::Outage,
-        Self::NoLoss,
-        Self::KeyOrder,
-    ];
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Untouched => "healthy stays untouched",
-            Self::NeverSlower => "never slower",
-            Self::NoHarmLasts => "no harm lasts",
-            Self::OthersFlow => "others keep flowing",
-            Self::NoLongWait => "no long wait",
-            Self::NeverMixes => "never mixes",
-            Self::Help => "help",
-            Self::Ends => "it ends",
-            Self::Settles => "it settles",
-            Self::FewMoves => "few moves",
-            Self::Even => "stays even",
-            Self::Together => "together",
-            Self::Retention => "retention",
-            Self::Outage => "outage",
-            Self::NoLoss => "no loss",
-            Self::KeyOrder => "key order",
-        }
-    }
-
-    /// Returns the percentage of the seeds that must meet the oracle, of those that it applies to.
-    pub(super) fn required_percent(self) -> usize {
-        match self {
-            Self::Untouched | Self::NeverSlower | Self::OthersFlow | Self::Settles | Self::Retention => 99,
-            Self::NoLongWait => 98,
-            Self::Help | Self::Together => 95,
-            Self::NoHarmLasts
-            | Self::NeverMixes
-            | Self::Ends
-            | Self::FewMoves
-            | Self::Even
-            | Self::Outage
-            | Self::NoLoss
-            | Self::KeyOrder => 100,
-        }
-    }
 }
 
 impl Figures {

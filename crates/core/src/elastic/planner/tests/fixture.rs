@@ -407,6 +407,7 @@ impl Part {
                     shares,
                     transits: Vec::new(),
                     loose: loose.into_iter().collect(),
+                    ..DividedView::default()
                 })
             }
         };
