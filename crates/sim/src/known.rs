@@ -8,7 +8,7 @@ use std::io::Write;
 use crate::Run;
 use crate::client::member;
 use crate::oracle::commits::retention;
-use crate::oracle::{Violation, callbacks, delivery, enabling, idle, slices, starts, steering, topics};
+use crate::oracle::{Violation, delivery, enabling, idle, slices, starts, steering, topics};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -33,7 +33,6 @@ const FAILING: &[Failure] = &[
     embedded(146_000_440, member::WITHIN),
     embedded(146_001_913, retention::SENTENCE),
     embedded(148_000_860, delivery::DRAINED),
-    at_nodes(491, callbacks::REVOKED),
     at_nodes(149_000_836, topics::SENTENCE),
     at_nodes(149_001_494, topics::SENTENCE),
 ];

@@ -276,6 +276,7 @@ impl Steering {
             let is_there = watched.fetch.is_some_and(|(request, _)| request.offset == offset);
             (is_there || watched.is_end(offset)) && watched.wait.is_none_or(|wait| !wait.is_over)
         });
+        let is_listed_end = self.is_listed_end(&state.member, tp, offset);
         let progress = self.progress.get_or_default(view.id, tp, member_id);
         if progress.redirected.is_some_and(|(from, _)| from == offset) {
             return true;
@@ -284,11 +285,11 @@ impl Steering {
             progress.committed_reset = Some(name);
             return true;
         }
-        // A second, higher offset shows that the member reads the log, also where it does not look like itself.
-        let has_advanced = progress
-            .ignored_commit
-            .as_ref()
-            .is_some_and(|first| first.chain == name && first.offset < offset);
+        // A second, higher offset shows that the member reads the log, also where it does not look like itself. An end that
+        // it has looked up since shows only another seek.
+        let has_advanced = progress.ignored_commit.as_ref().is_some_and(|first| {
+            first.chain == name && first.offset < offset && !(first.is_end_listed_since && is_listed_end)
+        });
         let is_held_back = is_held_back && progress.committed_reset != Some(name);
         let may_have_read = has_advanced || (progress.log_served == Some(name) && !is_held_back);
         if !is_unconfirmed

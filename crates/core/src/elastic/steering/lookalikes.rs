@@ -174,9 +174,10 @@ impl Steering {
         if holders.iter().any(is_connected) {
             holders.retain(is_connected);
         }
-        // The owner in a group that has not split the partition must not wait for other groups.
+        // The owner in a group that has not split the partition waits only where a member would do harm in its place.
         if is_of_log
-            && (is_revoking || !holders.is_empty())
+            && !is_revoking
+            && !holders.is_empty()
             && !needs_proof
             && !awaits_reassignment
             && self.fits_unsplit_group(fetch, &holders)
