@@ -112,7 +112,7 @@ impl Elastic {
                 self.delivery
                     .estimators
                     .report(now_ms, group.id, &state.member.member_id, |estimator| {
-                        estimator.held_back(now_ms)
+                        estimator.held_back(now_ms);
                     });
             }
         }

@@ -129,7 +129,7 @@ impl Delivery {
             if delivered > 0 {
                 self.estimators
                     .report(now_ms, group.id, chain.member(), |estimator| {
-                        estimator.delivered(now_ms)
+                        estimator.delivered(now_ms);
                     });
             }
             let pace = self.estimators.pace(group.id, chain.member());

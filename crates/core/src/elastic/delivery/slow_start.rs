@@ -144,7 +144,7 @@ impl Delivery {
         };
         if fetch.is_in_poll {
             self.estimators.report(now_ms, group.id, member_id, |estimator| {
-                estimator.poll_gaps.fetched(now_ms)
+                estimator.poll_gaps.fetched(now_ms);
             });
         }
         let (limit, timed) = ramp.limit(part, fetch, now_ms);

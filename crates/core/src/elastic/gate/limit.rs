@@ -29,7 +29,7 @@ impl Occupancy {
 
     /// Returns whether these moves add a member beyond the limit. One holder may replace another. Slots that have no
     /// owner or return to it may go to any member, or their records would stop.
-    pub(crate) fn is_exceeded_by(mut self, moves: &[&Move]) -> bool {
+    pub(crate) fn exceeds_limit_with(mut self, moves: &[&Move]) -> bool {
         let is_stopped = |one: &&Move| one.from.is_none() || one.how == How::Return;
         let before = self.holders.len();
         self.apply(moves.iter().copied().filter(is_stopped));
@@ -52,7 +52,7 @@ fn exceeded<P: AsRef<[Move]>>(
     for one in proposals.iter().flat_map(AsRef::as_ref) {
         by_partition.entry(partition_of(one)).or_default().push(one);
     }
-    by_partition.retain(|tp, moves| occupancy(*tp).is_exceeded_by(moves));
+    by_partition.retain(|tp, moves| occupancy(*tp).exceeds_limit_with(moves));
     by_partition.into_keys().collect()
 }
 

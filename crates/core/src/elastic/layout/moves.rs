@@ -70,7 +70,7 @@ impl Sources<'_> {
     fn within_limit(&self, tp: TopicPartition, mut moves: Vec<Move>) -> Vec<Move> {
         if !moves.is_empty()
             && !self.ownership.planted().is(Fault::LayoutIgnoresLimit)
-            && self.occupancy(tp).is_exceeded_by(&Vec::from_iter(&moves))
+            && self.occupancy(tp).exceeds_limit_with(&Vec::from_iter(&moves))
         {
             moves.retain(|one| one.from.is_none());
         }

@@ -24,7 +24,7 @@ impl Ownership {
             for whole in moves.iter().filter(|moved| moved.how == How::Assign) {
                 match &whole.from {
                     Some(from) if batch.cause == Cause::Keepers => {
-                        self.placements.leaves_home(group.id, tp, from)
+                        self.placements.leaves_home(group.id, tp, from);
                     }
                     _ => self.placements.forget_home(group.id, tp),
                 }

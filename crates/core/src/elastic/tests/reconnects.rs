@@ -395,3 +395,15 @@ fn an_offset_reset_that_meets_a_new_slice_marks_no_group_and_a_second_seek_there
         }
     }
 }
+
+#[test]
+fn a_second_seek_to_the_end_within_one_assignment_skips_nothing() {
+    let mut world = with_one_reader();
+    let before = world.position("b");
+    for end in [5_000, 6_000] {
+        world.look_up("b", OffsetLookup::End(end));
+        world.commit("b", super::steering::log_offset(end));
+    }
+    assert!(!world.is_marked());
+    assert_eq!(world.position("b"), before);
+}

@@ -86,6 +86,15 @@ fn a_second_group_does_not_hide_a_seek_to_a_stored_offset() {
 }
 
 #[test]
+fn a_second_group_does_not_hide_the_seek_of_a_member_that_has_lost_its_slots() {
+    let mut world = beside_second_group();
+    world.find_time("a", 40);
+    world.screened("a", 40);
+    assert_eq!(world.bench.committed("t", 0), 40);
+    assert_eq!(world.screened("b", 750), WITHHELD);
+}
+
+#[test]
 fn a_second_group_does_not_hide_a_seek_to_the_end() {
     let mut world = beside_second_group();
     world.look_up("b", OffsetLookup::End(END));
