@@ -10,6 +10,7 @@ have the key `acme` suspended, and have committed all other records:
 """
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka.admin import ResourceType
@@ -49,7 +50,7 @@ def suspend(scenario: Scenario, group: str) -> None:
     assert committed() == others
 
 
-def fill(binary: Path, data: Path) -> Json:
+def fill(binary: Path, data: Path, last_step: Callable[[Broker], None] = lambda _: None) -> Json:
     """Writes the directory, and returns what a broker must find in it."""
     first = Scenario(Broker(binary, data), data)
     try:
@@ -65,6 +66,7 @@ def fill(binary: Path, data: Path) -> Json:
     second = Scenario(Broker(binary, data), data)
     try:
         suspend(second, "mailing")
+        last_step(second.broker)
         records = second.broker.records("jobs", 0)
     finally:
         second.broker.kill()

@@ -6,6 +6,7 @@ mod compaction;
 mod finalize;
 mod fixture;
 mod format_10;
+mod format_11;
 mod format_2;
 mod format_3;
 mod format_6;
