@@ -1,9 +1,10 @@
-"""Writes the fixture for own slots, suspensions with an end and the causes of decisions, which data format 11 adds.
+"""Writes the fixture for data format 11: own slots, suspensions with an end, and the causes of decisions.
 
     python3 make_format_11.py BINARY ARCHIVE
 
-The archive has what that of make_format_10.py has. The suspended key `acme` has an own slot, and the decisions have
-their cause. In `mailing`, the key was reset past its first record, and its suspension is over by now.
+The archive has what that of make_format_10.py has. The suspended key `acme` has an own slot, and the
+decisions have their cause. In `mailing`, the key was reset past its first record, and its suspension is over
+by now.
 """
 
 import sys
