@@ -274,8 +274,11 @@ fn place(group: &Group, text: &str, format: Format) -> Outcome<(String, i32)> {
 pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format: Format) -> Outcome {
     let sample = Sample::new(api, &args.group);
     let (group, health) = match (api.group(&args.group), api.health(&args.group)) {
-        // The broker does not assign this group's partitions, and knows only its offsets.
-        (Err(unknown), Ok(Some(health))) if unknown.exit == Exit::NotFound => {
+        // The broker does not assign this group's partitions, and knows only its offsets. Of a group that only Kafka has,
+        // the caller can say more.
+        (Err(unknown), Ok(Some(health)))
+            if unknown.exit == Exit::NotFound && health.condition != "on-kafka" =>
+        {
             return match format {
                 Format::Json => output::print_json(&serde_json::json!({
                     "group": health.group,
