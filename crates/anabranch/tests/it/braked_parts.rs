@@ -81,6 +81,13 @@ impl Tenants {
         self.broker = address(&started);
     }
 
+    fn restart_node(&mut self) {
+        let node = self.brokers.pop().unwrap();
+        node.signal("-TERM");
+        node.end();
+        self.start_node();
+    }
+
     fn join(&mut self, ids: [&str; 2]) {
         self.members = ids
             .map(|id| Member::connect(&self.broker, "g", "jobs", id).unwrap())
@@ -213,10 +220,7 @@ fn a_suspended_key_keeps_its_group_from_kafka_also_without_members_and_at_the_ne
         member.leave().unwrap();
     }
     has(&tenants.run("group delete g").expect(1).err, "suspended");
-    let node = tenants.brokers.pop().unwrap();
-    node.signal("-TERM");
-    node.end();
-    tenants.start_node();
+    tenants.restart_node();
     tenants.run("group suspend g --key acme").expect(0);
     tenants.join(["three", "four"]);
     tenants.produce();

@@ -76,10 +76,7 @@ fn a_suspension_shows_its_end_and_ends_by_itself_also_at_the_next_node() {
             tenants.run(&format!("group suspend g --for 2s --wait 0s{part}"));
         }
         if at_node {
-            let node = tenants.brokers.pop().unwrap();
-            node.signal("-TERM");
-            node.end();
-            tenants.start_node();
+            tenants.restart_node();
         }
         tenants.join(["three", "four"]);
         tenants.work_until("all records", |tenants| tenants.processed.len() == 40);
@@ -112,7 +109,17 @@ fn a_record_without_a_key_is_named_and_one_skip_frees_the_others() {
         tenants.run("group skip g jobs:0 40").expect(0);
         tenants.work_until("the other keys", |tenants| tenants.processed.len() >= 50);
         assert_eq!(KEYS.map(|key| tenants.count(key)), [15, 15, 5, 15]);
-        tenants.continue_acme(15);
+        if at_node {
+            // The next node searches for barriers from the suspended key on, and meets the skipped record again.
+            for member in tenants.members.drain(..) {
+                member.leave().unwrap();
+            }
+            tenants.restart_node();
+            tenants.join(["three", "four"]);
+        }
+        tenants.produce();
+        tenants.work_until("the later records", |tenants| tenants.processed.len() >= 65);
+        tenants.continue_acme(20);
     }
 }
 

@@ -91,7 +91,8 @@ impl Delivery {
                 return (SliceFetch::Silent, Limiter::Position);
             };
             if let Some(skipped) = group.skipped(tp) {
-                plan.sieve.leave_out(skipped.range(plan.from..).copied());
+                // The search for barriers begins at the group's lowest position, which may be far before the read.
+                plan.sieve.leave_out(skipped.iter().copied());
             }
             self.bounded(group, tp, (split, live), plan)
         })
