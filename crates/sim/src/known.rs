@@ -7,8 +7,8 @@ use std::io::Write;
 
 use crate::Run;
 use crate::client::member;
-use crate::oracle::commits::retention;
-use crate::oracle::{Violation, delivery, enabling, idle, slices, starts, steering, topics};
+use crate::oracle::commits::{FORWARD, retention};
+use crate::oracle::{Violation, delivery, enabling, idle, scripts, slices, starts, steering, topics};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -32,9 +32,16 @@ const FAILING: &[Failure] = &[
     embedded(144_001_012, idle::SENTENCE),
     embedded(146_000_440, member::WITHIN),
     embedded(146_001_913, retention::SENTENCE),
-    embedded(148_000_860, delivery::DRAINED),
+    embedded(162_000_837, delivery::DRAINED),
+    embedded(162_001_651, FORWARD),
+    embedded(163_001_647, idle::SENTENCE),
     at_nodes(149_000_836, topics::SENTENCE),
     at_nodes(149_001_494, topics::SENTENCE),
+    Failure {
+        backend: Backend::Upstream(Layout::Fixed),
+        seed: 15,
+        invariant: scripts::READER,
+    },
 ];
 
 const fn embedded(seed: u64, invariant: &'static str) -> Failure {
