@@ -240,6 +240,7 @@ fn add_slice(sum: &mut ShareView, other: ShareView) {
     sum.rewound |= other.rewound;
     sum.blind |= other.blind;
     sum.returned_ms = sum.returned_ms.max(other.returned_ms);
+    sum.is_leaving |= other.is_leaving;
     sum.holds_suspect |= other.holds_suspect;
     sum.stuck = sum.stuck.take().or(other.stuck);
 }

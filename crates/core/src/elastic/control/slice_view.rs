@@ -46,6 +46,7 @@ pub(super) fn slice_view(
         rewound: chain.rewound != Rewound::No,
         blind: chain.is_blind,
         returned_ms: None,
+        is_leaving: false,
         holds_suspect: false,
         stuck: None,
     }

@@ -363,14 +363,11 @@ impl Sources<'_> {
         let searches = self.delivery.searches(group, self.ownership, tp);
         let count = |pieces: &Pieces| self.count_pieces(tp, pieces);
         let is_queue = self.splits_queues(tp.0);
-        let receivers = self
-            .ownership
-            .grants()
-            .of_partition(group.id, tp)
-            .map(|(id, _)| id);
-        let is_sharer = |id: &&String| group.sharers(tp).is_some_and(|sharers| sharers.contains_key(*id));
+        let is_sharer = |id: &String| group.sharers(tp).is_some_and(|sharers| sharers.contains_key(id));
+        let grants = self.ownership.grants().of_partition(group.id, tp);
+        let grants = Vec::from_iter(grants.filter(|(id, _)| is_sharer(id)));
         let mut view = DividedView {
-            receivers: receivers.filter(is_sharer).cloned().collect(),
+            receivers: grants.iter().map(|(id, _)| (*id).clone()).collect(),
             one_position: self.ownership.may_unsplit(group, self.topics, tp)
                 && positions.with_live(tp, |live| split.resume(live).len() <= 1),
             ..DividedView::default()
@@ -390,6 +387,9 @@ impl Sources<'_> {
             // A drained queue may never get another record, so its merge cannot wait for a further commit.
             slice.rewound &= !is_queue || slice.remaining > 0;
             slice.returned_ms = self.ownership.returned_ms(group.id, tp, &chain.member);
+            let of_others = grants.iter().filter(|(id, _)| **id != chain.member);
+            let granted = of_others.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots));
+            slice.is_leaving = !slice.slots.is_empty() && slice.slots.is_subset(&granted);
             if let Some(searches) = &searches {
                 slice.holds_suspect = searches.holds_suspect(chain.chain);
                 slice.stuck = searches.stuck(now_ms, chain.chain);

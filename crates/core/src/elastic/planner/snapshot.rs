@@ -305,6 +305,8 @@ pub struct ShareView {
     pub blind: bool,
     /// When slots last came back to it because their fence had not opened in time.
     pub returned_ms: Option<u64>,
+    /// Whether other members have pending grants of all its slots.
+    pub is_leaving: bool,
     /// Whether its member has a record in hand that is suspected of being slow: it may not answer for long.
     pub holds_suspect: bool,
     /// The slow record at which its member stands, if it does.

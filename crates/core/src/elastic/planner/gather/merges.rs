@@ -83,7 +83,8 @@ impl Gather<'_> {
         if split.shares.len() <= most || !split.transits.is_empty() {
             return Vec::new();
         }
-        let holders = split.shares.iter().filter_map(|(id, slice)| {
+        let staying = split.shares.iter().filter(|(_, slice)| !slice.is_leaving);
+        let holders = staying.filter_map(|(id, slice)| {
             // A member that is slow to revoke is on its way out already.
             let member = self
                 .snapshot

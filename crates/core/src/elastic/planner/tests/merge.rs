@@ -121,6 +121,17 @@ fn a_topic_that_is_switched_off_flows_together_at_once() {
 }
 
 #[test]
+fn slices_whose_slots_are_granted_to_another_member_do_not_merge_again() {
+    let mut world = shared_by(3, 40_000);
+    world.settings().mode = Mode::Off;
+    let mut snapshot = world.look();
+    assert_eq!(kinds(&crate::elastic::planner::plan(&snapshot)), [Kind::Fold]);
+    let shares = divided(&mut snapshot).shares.values_mut();
+    shares.skip(1).for_each(|share| share.is_leaving = true);
+    assert_eq!(kinds(&crate::elastic::planner::plan(&snapshot)), []);
+}
+
+#[test]
 fn a_merge_that_a_setting_causes_names_the_setting() {
     for (mode, slices_max, kind, words) in [
         (Mode::Slices, 2, Kind::Fold, "elastic.slices.max"),
