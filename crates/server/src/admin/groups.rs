@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use serde::Deserialize;
 
-use super::model::{Form, Group, Partition};
+use super::model::{Form, Group, Partition, Place};
 use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
@@ -95,10 +95,12 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
     let counted = count_with(broker, &wish.group, &banded).await;
     lags::refresh(broker, &wish.group, lags::STATUS_WAIT).await;
     let banded = banded.into_iter().map(|one| one.key).collect();
+    // A partition that gets its first cursor at this moment is then in one of the two, or in both.
+    let places = broker.with(|core| offsets::places_in_kafka(core, &wish.group, &in_kafka));
     let Some(mut group) = view::group(broker, admin.monitor(), wish, &counted, &banded) else {
         return Ok(None);
     };
-    add_kafka_offsets(broker, wish, &in_kafka, &mut group);
+    add_kafka_offsets(wish, places, &mut group);
     add_accounts(broker, &in_kafka, &mut group);
     let group = Arc::new(group);
     if wish.bands > 0 {
@@ -108,13 +110,12 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
 }
 
 /// Shows Kafka's offsets in the partitions where the group has committed nothing here.
-fn add_kafka_offsets(broker: &Broker, wish: &Wish, in_kafka: &KafkaOffsets, group: &mut Group) {
-    if in_kafka.is_empty() {
+fn add_kafka_offsets(wish: &Wish, places: Vec<Place>, group: &mut Group) {
+    if places.is_empty() {
         return;
     }
     let rows = std::mem::take(&mut group.partitions).into_iter();
     let mut rows = BTreeMap::from_iter(rows.map(|row| ((row.topic.clone(), row.partition), row)));
-    let places = broker.with(|core| offsets::places_in_kafka(core, &wish.group, in_kafka));
     for place in places {
         if wish.topic.as_ref().is_some_and(|wanted| *wanted != place.topic) {
             continue;
@@ -136,6 +137,9 @@ fn add_kafka_offsets(broker: &Broker, wish: &Wish, in_kafka: &KafkaOffsets, grou
                 loose: Vec::new(),
                 bands: None,
             });
+        if row.committed >= 0 {
+            continue;
+        }
         (row.committed, row.lag) = (place.committed, place.lag);
         for share in &mut row.shares {
             (share.position, share.remaining) = (place.committed, place.lag);
