@@ -26,10 +26,8 @@ impl Block {
 
     /// About how many of its records lie at or after `from`, as if they lay evenly.
     pub(super) fn left(&self, from: Offset) -> u64 {
-        let (all, left) = (
-            self.until.saturating_sub(self.since),
-            self.until.saturating_sub(from),
-        );
+        let all = self.until.saturating_sub(self.since);
+        let left = self.until.saturating_sub(from);
         match (u64::try_from(all), u64::try_from(left)) {
             (_, Err(_) | Ok(0)) | (Err(_) | Ok(0), _) => 0,
             (Ok(all), Ok(left)) if left < all => {

@@ -205,7 +205,8 @@ impl Replay {
             ));
         }
         if let Some(Command::SetQueues { id, decision, .. }) = &command {
-            let (delivery, before) = (&*watch.delivery, counts.as_ref());
+            let delivery = &*watch.delivery;
+            let before = counts.as_ref();
             let written = self.node.state().queues().get(id).map(|after| after.write);
             if before.is_some_and(|before| Some(before.write) != written) {
                 watch.queues.resets.rerouted(&self.node, *id, watch.step);

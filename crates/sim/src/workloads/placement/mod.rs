@@ -256,7 +256,8 @@ impl Run {
 /// # Errors
 /// `out` cannot be written.
 pub fn run(out: &mut impl Write, seeds: Range<u64>, has_mutants: bool) -> Result<bool> {
-    let (mut failures, mut totals) = (0, [0; 4]);
+    let mut failures = 0;
+    let mut totals = [0; 4];
     if has_mutants {
         for mutant in [
             Mutant::ServedWhileLeaving,
