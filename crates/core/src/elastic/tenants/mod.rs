@@ -14,6 +14,7 @@
 //! Everything here is volatile. `loud` finds loud slots, and `log_ends` tells the age of an offset. The steps of a round are in
 //! `coordinator::tenants`.
 
+mod catch_up;
 mod log_ends;
 mod loud;
 
@@ -30,6 +31,7 @@ use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
 use crate::ids::Offset;
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
 use crate::slots::SlotSet;
+use catch_up::CatchUp;
 use log_ends::LogEnds;
 use loud::{Search, Unread};
 
@@ -87,6 +89,7 @@ struct GroupKeys {
     added_keepers: u16,
     /// Since when they fall behind, in monotonic milliseconds.
     falling_behind_ms: Option<u64>,
+    catch_up: CatchUp,
 }
 
 #[derive(Debug, Default)]
@@ -224,6 +227,46 @@ impl PartitionKeys {
     }
 }
 
+impl GroupKeys {
+    /// Notes whether the quiet keys have a backlog, and returns the number of keepers that the group is to have.
+    fn keepers_with_lent(&mut self, sources: KeySources<'_>, snapshot: &Snapshot) -> u16 {
+        let keepers = snapshot.settings.keepers;
+        if keepers == 0 {
+            return self.added_keepers;
+        }
+        let present = sources.ownership.keepers(sources.group.id);
+        let views = present.iter().filter_map(|id| snapshot.members.get(id));
+        let is_late = |(tp, own): (&TopicPartition, &PartitionKeys)| {
+            let old_below = own.ends.at(sources.now_ms.saturating_sub(sources.wait_ms(*tp)));
+            own.may_split
+                && !sources
+                    .slots_behind(*tp, old_below)
+                    .is_disjoint(&own.sides.first())
+        };
+        // A keeper that has just got slots has yet to show its speed.
+        let is_busy = self.catch_up.is_lending() || views.clone().any(|view| view.progress.is_behind);
+        let is_late = is_busy && self.partitions.iter().any(is_late);
+        let commit_ms = views.filter_map(|view| view.commits.interval_ms).max();
+        if self
+            .catch_up
+            .observe(sources.now_ms, is_late, commit_ms.unwrap_or(0))
+        {
+            self.added_keepers = self.added_keepers.saturating_add(1);
+        }
+        let keepers = keepers.saturating_add(self.added_keepers);
+        if !self.catch_up.is_lending() {
+            return keepers;
+        }
+        // A limit holds only while its key has a member of its own.
+        let others = self.partitions.values().map(|own| {
+            let sides = &own.sides;
+            sides.limited.len() + usize::from(sides.later.len() > sides.limited.len() + sides.held.len())
+        });
+        let lent = snapshot.members.len().saturating_sub(others.max().unwrap_or(0));
+        keepers.max(u16::try_from(lent).unwrap_or(u16::MAX))
+    }
+}
+
 impl Tenants {
     /// Returns whether the layout stood in for the planner in a group's latest round.
     pub(crate) fn is_active(&self, group: &str) -> bool {
@@ -280,6 +323,7 @@ impl Tenants {
         if !state.is_active {
             state.added_keepers = 0;
             state.falling_behind_ms = None;
+            state.catch_up = CatchUp::default();
             state
                 .partitions
                 .values_mut()
@@ -316,6 +360,7 @@ impl Tenants {
             state.added_keepers = state.added_keepers.max(added);
             state.falling_behind_ms = None;
         }
+        let keepers = state.keepers_with_lent(sources, snapshot);
         let mut total = 0;
         let each = state.partitions.iter().map(|(tp, own)| {
             let first = own.first_pieces(sources, *tp);
@@ -332,7 +377,7 @@ impl Tenants {
             (*tp, sides)
         });
         let sides = each.collect();
-        Goal::of_keys(sides, keepers.saturating_add(state.added_keepers), total)
+        Goal::of_keys(sides, keepers, total)
     }
 
     /// Begins a search for loud slots if one is due, and returns what it needs counted. The group's next planning round is

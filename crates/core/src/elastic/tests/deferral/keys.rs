@@ -127,6 +127,23 @@ fn keepers_read_all_other_keys_while_a_loud_one_catches_up() {
 }
 
 #[test]
+fn quiet_keys_with_a_backlog_get_all_members_but_one_until_they_have_caught_up() {
+    let mut incident = Incident::new(&["t"], "uniform", &[9_000; 3], &["a", "b", "c", "d"]);
+    incident.import = FIRST..FIRST + 9_000;
+    incident.bench.topics.keepers = 1;
+    poll(&mut incident.bench, &[]);
+    // The keeper is a little faster than its records arrive, so its lag falls all the time.
+    incident.run(5, 45);
+    let counts = |readers: [BTreeSet<&str>; 2]| readers.map(|all| all.len());
+    assert_eq!(counts(incident.readers_during(1)), [3, 1]);
+    incident.run(22, 45);
+    assert_eq!(counts(incident.readers_during(2)), [1, 3]);
+    incident.run(40, 10);
+    assert_eq!(counts(incident.readers_during(2)), [3, 1]);
+    incident.finish_keys();
+}
+
+#[test]
 fn the_moves_begin_a_heartbeat_before_the_other_keys_have_waited_too_long() {
     let mut incident = Incident::new(&["t"], "uniform", &[10; 4], &["a", "b", "c", "d"]);
     incident.bench.topics.keepers = 1;
