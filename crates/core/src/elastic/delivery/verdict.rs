@@ -106,7 +106,7 @@ impl Limiter {
             Self::Window => "the records that it has delivered have to be processed first",
             Self::SlowRecord => "it is searching for a record that takes longer than the group waits",
             Self::Drill => "a drill holds the slice back",
-            Self::Rate => "of the group's rate limit",
+            Self::Rate => "of a rate limit that an operator has set",
             Self::Prefetch => {
                 "the uncommitted records have reached elastic.rate.ahead.ms, so a commit has to come first"
             }
