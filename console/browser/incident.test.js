@@ -41,8 +41,10 @@ test("a hot key is named, and the record of a stalled member is opened and skipp
   const hasStall = async () => (await broker.api("groups/billing/history")).entries.some((entry) => entry.kind === "stall");
   await until(hasStall, "a stall in the history");
 
-  const { offset } = (await broker.api("groups/billing/health")).stalls[0];
+  const { offset, key } = (await broker.api("groups/billing/health")).stalls[0];
   const row = state.getByRole("listitem").filter({ has: page.getByText(`orders-0, offset ${offset}`, { exact: true }) });
+  await row.getByText(key.text, { exact: true }).waitFor();
+  await row.getByRole("button", { name: `Suspend key ${key.text}` }).waitFor();
   await row.getByRole("link", { name: "Open the record" }).click();
   await page.getByText(`"order": ${offset},`).waitFor();
   await page.goBack();

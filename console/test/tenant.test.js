@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { brakeKey, isSampleDue, mayHaveTenant, tenantCommand } from "../page/lib/tenant.js";
+import { brakeKey, isSampleDue, keyLabel, mayHaveTenant, suspendableKey, tenantCommand } from "../page/lib/tenant.js";
 
 test("only a consumer group with a backlog and no deferral is sampled, once a minute", () => {
   assert.equal(mayHaveTenant({ unread: 500, enabled: false }), true);
@@ -11,6 +11,13 @@ test("only a consumer group with a backlog and no deferral is sampled, once a mi
 test("a key is given to a brake so that the broker reads the same bytes", () => {
   const keys = [{ text: "acme" }, { text: "ff00", hex: true }, { text: "0x41" }, { text: "a\n" }, { text: "long", cut: true }, { text: "" }, null];
   assert.deepEqual(keys.map(brakeKey), ["acme", "0xff00", "0x30783431", "0x610a", null, null, null]);
+});
+
+test("a row shows every key, and offers a suspension only where the broker does", () => {
+  const keys = [{ text: "<b>" }, { text: "ff", hex: true }, { text: "" }, { text: "long", cut: true }, { text: "ü".repeat(81) }];
+  assert.deepEqual(keys.map(keyLabel), ["<b>", "0xff", '""', "long…", `${"ü".repeat(80)}…`]);
+  const key = { text: "acme" };
+  assert.deepEqual([{ key, may_suspend_key: true }, { key }, {}].map(suspendableKey), ["acme", null, null]);
 });
 
 test("the command is complete and quoted", () => {

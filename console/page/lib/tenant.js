@@ -13,6 +13,9 @@ const UNREAD_MIN = 500;
 /** The broker reads a sample of the records for each request, so an open page asks only so often. */
 const INTERVAL_MS = 60_000;
 
+/** The characters of a key that a row shows. */
+const LABEL_MAX = 80;
+
 /**
  * Returns whether a group may have such a tenant. A share group has no `enabled`, and another ordering key would cancel a deferral.
  * What is set apart has its own sentences.
@@ -56,6 +59,23 @@ export function brakeKey(key) {
   // The broker would read such a text as bytes, and a field drops line breaks.
   if (!/^0x|\p{Cc}/iu.test(key.text)) return key.text;
   return `0x${[...new TextEncoder().encode(key.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+}
+
+/**
+ * Returns the key of a stall or of a failing record as a brake takes it; null unless the group lets it be suspended.
+ * @param {{ key?: { text: string, hex?: boolean, cut?: boolean }, may_suspend_key?: boolean }} record
+ * @returns {string | null}
+ */
+export const suspendableKey = ({ key, may_suspend_key }) => (key && may_suspend_key ? brakeKey(key) : null);
+
+/**
+ * Returns a key as a row shows it: as a brake takes it, and shortened.
+ * @param {{ text: string, hex?: boolean, cut?: boolean }} key
+ * @returns {string}
+ */
+export function keyLabel(key) {
+  const characters = [...(brakeKey({ ...key, cut: false }) ?? '""')];
+  return characters.length > LABEL_MAX || key.cut ? `${characters.slice(0, LABEL_MAX).join("")}…` : characters.join("");
 }
 
 /**

@@ -7,7 +7,7 @@ import { attribute, h, text as put, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { recordLink, searchLink } from "../lib/links.js";
 import { button, copyButton, toast } from "../lib/parts.js";
-import { brakeKey, loudestKeys } from "../lib/tenant.js";
+import { brakeKey, keyLabel, loudestKeys, suspendableKey } from "../lib/tenant.js";
 import { upstream } from "../lib/upstream.js";
 import { limitDialog, suspendDialog } from "./brakes.js";
 import { loadRecord } from "./record.js";
@@ -18,7 +18,7 @@ import { tenantNote } from "./tenant.js";
  * @import { Deferral } from "../lib/deferral.js"
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
- * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean }} Stall
+ * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean, key?: Text, may_suspend_key?: boolean }} Stall
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
  * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral, apart?: Apart, brakes?: import("./brakes.js").Brakes }} Health
  */
@@ -62,16 +62,25 @@ export function healthBanner(group) {
   let brakes;
 
   /**
+   * Returns the button that suspends a key; null if it cannot be named.
+   * @param {string | null} key
+   */
+  function suspendButton(key) {
+    if (key == null) return null;
+    const suspend = button("Suspend key…", () => suspendDialog(group, key), "small");
+    attribute(suspend, "aria-label", `Suspend key ${key}`);
+    return suspend;
+  }
+
+  /**
    * Returns the buttons that suspend and limit a key; none if it cannot be named.
    * @param {string | null} key
    */
   function brakeButtons(key) {
     if (key == null) return [];
-    const suspend = button("Suspend key…", () => suspendDialog(group, key), "small");
     const limit = button("Limit key…", () => limitDialog(group, brakes, key), "small");
-    attribute(suspend, "aria-label", `Suspend key ${key}`);
     attribute(limit, "aria-label", `Limit key ${key}`);
-    return [suspend, limit];
+    return [suspendButton(key), limit].flatMap((control) => control ?? []);
   }
 
   return {
@@ -98,10 +107,10 @@ export function healthBanner(group) {
       const loud = loudestKeys(health.apart);
       // Only an enabled group can brake a key.
       const hot = health.hot_keys.map((hotKey) => (health.enabled && !hotKey.is_missing ? brakeKey(hotKey.key) : null));
-      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart]), health.hot_keys.map(recordLink), loud, hot]);
+      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart, stall.key, stall.may_suspend_key]), health.hot_keys.map(recordLink), loud, hot]);
       if (wanted !== shownRows) {
         rows.replaceChildren(
-          ...health.stalls.map((stall) => stallRow(group, stall)),
+          ...health.stalls.map((stall) => stallRow(group, stall, suspendButton(suspendableKey(stall)))),
           ...health.hot_keys.map((hotKey, at) => hotKeyRow(hotKey, brakeButtons(hot[at]))),
           ...loud.map((key) => h("li", {}, "Set apart:", h("code", {}, key), brakeButtons(key))),
         );
@@ -121,11 +130,13 @@ export function healthBanner(group) {
 /**
  * @param {string} group
  * @param {Stall} stall
+ * @param {HTMLElement | null} suspend
  */
-function stallRow(group, stall) {
+function stallRow(group, stall, suspend) {
   const open = stall.may_read ? h("a", { href: recordLink(stall) }, "Open the record") : copyButton(() => cli.record(stall));
   const skip = stall.at_gap || stall.needs_restart ? null : button("Skip…", () => skipDialog(group, stall));
-  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), open, skip);
+  const key = stall.key ? h("span", {}, "key ", h("code", {}, keyLabel(stall.key))) : null;
+  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), key, open, suspend, skip);
 }
 
 /**

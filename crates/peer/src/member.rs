@@ -235,6 +235,11 @@ impl Member {
         Ok(came)
     }
 
+    /// Seeks back to a record that it has read, as an application does that retries it. The next read begins there.
+    pub fn seek(&mut self, offset: i64) {
+        self.position = self.position.and(Some(offset));
+    }
+
     /// The record at this offset, and those before it, are worked off.
     pub fn done(&mut self, offset: i64) {
         // Without a position it has lost the partition since, and the record is somebody else's.

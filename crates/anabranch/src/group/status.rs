@@ -2,7 +2,7 @@
 
 use anabranch_server::admin::model::{Deferral, Group, Health};
 
-use super::brakes::report::lift_line;
+use super::brakes::report::{lift_line, suspend_key_command};
 use crate::client::AdminUrl;
 use crate::output::{grouped, plural};
 
@@ -65,11 +65,23 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
     }
     lines.extend(health.brakes.as_ref().and_then(|brakes| lift_line(brakes, url)));
     lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
+    let mut offered = Vec::new();
     for stall in health
         .stalls
         .iter()
         .filter(|stall| !stall.at_gap && !stall.needs_restart)
     {
+        if let Some(key) = stall
+            .key
+            .as_ref()
+            .filter(|key| stall.may_suspend_key && !offered.contains(key))
+        {
+            offered.push(key);
+            lines.push(format!(
+                "  If only this key's records fail: `{}` lets the other keys pass, and discards nothing.",
+                suspend_key_command(&health.group, key, url)
+            ));
+        }
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
         lines.push(format!(
             "  {} prints the record. Only if the member's log shows that it fails: `anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}` skips it.",

@@ -32,6 +32,10 @@ pub(crate) struct Incident {
     pub(crate) allowances: [usize; 3],
     /// The log offset from which all records fail.
     pub(crate) fails_from: Option<i64>,
+    /// Whether the record with a value fails.
+    pub(crate) fails: fn(usize) -> bool,
+    /// Whether a member seeks back to a record that has failed. Otherwise it keeps the record, and fetches on.
+    pub(crate) seeks_back: bool,
     /// The values that the members have processed, in that order.
     pub(crate) processed: Vec<usize>,
     _brokers: Vec<Process>,
@@ -82,6 +86,8 @@ impl Incident {
             prefetches: false,
             allowances: [usize::MAX; 3],
             fails_from: None,
+            fails: |_| false,
+            seeks_back: false,
             processed: Vec::new(),
             _brokers: brokers,
             _data: data,
@@ -140,12 +146,18 @@ impl Incident {
                         let at = SliceOffset::from_wire(offset).map_or(offset, SliceOffset::offset);
                         self.fails_from.is_none_or(|from| at < from)
                     };
-                    let good = fetched.iter().take_while(|(offset, _)| succeeds(*offset));
+                    let good = fetched
+                        .iter()
+                        .take_while(|(offset, value)| succeeds(*offset) && !(self.fails)(*value));
                     let count = good.take(*allowance).count();
                     *allowance -= count;
                     for (offset, value) in fetched.drain(..count) {
                         member.done(offset);
                         self.processed.push(value);
+                    }
+                    if let Some((offset, _)) = fetched.first().filter(|_| self.seeks_back) {
+                        member.seek(*offset);
+                        fetched.clear();
                     }
                 }
                 member.commit().unwrap();

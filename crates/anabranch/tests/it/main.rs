@@ -36,6 +36,7 @@ mod elastic;
 #[cfg(test)]
 mod enabling;
 #[cfg(test)]
+mod failing_keys;
 mod figures;
 #[cfg(test)]
 mod groups;

@@ -69,9 +69,12 @@ async fn check_a_stall(server: &(impl Endpoint + TestClock), http: SocketAddr) -
     let health = get(http, "groups/g/health").await;
     let summary = health["summary"].as_str().unwrap();
     assert!(
-        summary.ends_with("at offset 100 of t-0 (member rdkafka), with 1,000 unread records."),
+        summary.ends_with(
+            "at offset 100 of t-0 (member rdkafka), with 1,000 unread records. The record at offset 100 has key \"100\"."
+        ),
         "{summary}"
     );
+    assert_eq!(health["stalls"][0]["may_suspend_key"], true);
     let shown = &get(http, "groups/g").await["members"][0];
     assert!(shown["state"] == "stuck" && shown["rate"] == 0.0, "{shown}");
     assert_eq!(

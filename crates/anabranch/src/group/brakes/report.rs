@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_server::admin::model::{BrakedPart, GroupBrakes, WaitingPartition};
+use anabranch_core::key_text;
+use anabranch_server::admin::model::{BrakedPart, GroupBrakes, PartName, Text, WaitingPartition};
 
 use super::parts::flag;
 use crate::client::AdminUrl;
@@ -63,6 +64,15 @@ pub(super) fn print(brakes: &GroupBrakes, url: &AdminUrl, format: Format) -> Out
 /// Returns the command that ends a part's suspension.
 fn continue_command(group: &str, part: &BrakedPart, url: &AdminUrl) -> String {
     command("continue", group, &flag(&part.name), url)
+}
+
+/// Returns the command that suspends a key of a group.
+pub(in crate::group) fn suspend_key_command(group: &str, key: &Text, url: &AdminUrl) -> String {
+    let name = PartName {
+        key: Some(key_text::word(&key.shown_bytes())),
+        ..PartName::default()
+    };
+    command("suspend", group, &flag(&name), url)
 }
 
 /// Returns a line with the command that lifts the brake of a group's part, or that lists those of several.

@@ -55,6 +55,8 @@ struct SampledLog {
     stops_without_key: bool,
     /// Where reads begin, the most telling first.
     starts: Vec<Offset>,
+    /// Where its slices resume. The key of a record at which a member is stalled may be nowhere else.
+    slice_starts: BTreeSet<Offset>,
     read: Vec<Range<Offset>>,
 }
 
@@ -67,7 +69,10 @@ impl SampledLog {
             let committed = node.groups().committed(group, tp).or(in_kafka.get(&tp).copied());
             let scheme = node.groups().slot_scheme(&node.partitions(), group, tp);
             let check = node.groups().key_check(&node.partitions(), group, tp.0, &scheme);
+            let chains = node.groups().chains(group, tp).into_iter();
+            let undone = chains.filter_map(|chain| chain.undone_from);
             Some(Self {
+                slice_starts: undone.map(|from| from.max(reader.start)).collect(),
                 stops_without_key: check.stops_at(&BarrierCause::NoKey),
                 starts: starts(reader.start..reader.last_stable, committed),
                 topic: node.topic_by_id(tp.0)?.name.clone(),
@@ -138,6 +143,13 @@ impl KeySample {
         for round in 0..rounds {
             for log in logs.iter_mut().take_while(|_| Instant::now() < deadline) {
                 sample.read(broker, log, log.starts[round], bytes, keys);
+            }
+        }
+        for log in &mut logs {
+            for from in std::mem::take(&mut log.slice_starts) {
+                if !sample.missing.keys.is_empty() && Instant::now() < deadline {
+                    sample.read(broker, log, from, bytes, keys);
+                }
             }
         }
         sample

@@ -428,8 +428,7 @@ pub(super) fn outlook(drain: Option<Drain>, suspended: u64) -> String {
 
 /// Names a key as commands take it, and adds what its schema makes of it.
 pub(in crate::admin) fn key_words(key: &Text) -> String {
-    let bytes = key.hex.then(|| hex::decode(&key.text).ok()).flatten();
-    let name = key_text::quoted(bytes.as_deref().unwrap_or(key.text.as_bytes()));
+    let name = key_text::quoted(&key.shown_bytes());
     let Some(decoded) = &key.decoded else {
         return format!("key {name}");
     };

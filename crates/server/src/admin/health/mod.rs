@@ -21,6 +21,7 @@ mod restarts;
 mod retention;
 mod share_groups;
 mod slice_ids;
+mod stalled_keys;
 mod timeouts;
 
 use std::sync::Arc;
@@ -171,6 +172,7 @@ pub(super) async fn take(
             std::cmp::Reverse(view.map(PartitionView::remaining))
         });
         fullest.truncate(HOT_PARTITIONS_MAX);
+        let admin = admin.clone();
         let found = read_off_worker(Arc::clone(&broker), move |broker| {
             let find = |one: &groups::Banded| {
                 let decoder = admin.decoder(&snapshot.topics.get(&one.key.0)?.name);
@@ -246,6 +248,7 @@ pub(super) async fn take(
             health.stalls.clear();
         }
     });
+    stalled_keys::describe(&mut health, &admin, &broker).await?;
     retention::describe(&mut health, &broker, &visible, &in_kafka).await?;
     Ok(health)
 }

@@ -156,6 +156,12 @@ pub struct Stall {
     pub needs_restart: bool,
     /// Whether this user may read the record over HTTP.
     pub may_read: bool,
+    /// The value of the record's ordering key, or else its key; absent if it has none, or this user may not read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Text>,
+    /// Whether the group lets an operator suspend that key, so that the other keys pass; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_suspend_key: bool,
 }
 
 /// A key with many of a partition's unread records.

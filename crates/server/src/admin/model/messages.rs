@@ -75,6 +75,14 @@ pub struct Text {
     pub decode_error: Option<String>,
 }
 
+impl Text {
+    /// Returns the bytes that [`Self::text`] stands for. They are all bytes unless it is cut.
+    pub fn shown_bytes(&self) -> Vec<u8> {
+        let decoded = self.hex.then(|| hex::decode(&self.text).ok()).flatten();
+        decoded.unwrap_or_else(|| self.text.clone().into_bytes())
+    }
+}
+
 /// A key or value that was decoded with a schema of the registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -2,6 +2,7 @@
 
 mod acls;
 mod braked_keys;
+mod failing_keys;
 mod http;
 mod login;
 mod matrix;

@@ -1,0 +1,64 @@
+//! The key at which a group is stalled or fails is a tenant's name. Only a user who may read the topic learns it.
+
+use anabranch_core::security::Operation::{Describe, Read};
+use anabranch_core::security::ResourceType::{Cluster, Group, Topic};
+use anabranch_wire::batch::BatchBuilder;
+use serde_json::Value;
+
+use super::http::{ROUTES, basic};
+use super::secured::*;
+use crate::common::group::*;
+use crate::common::*;
+
+const KEY: &str = "tenant-acme";
+
+async fn get(server: &TestServer, path: &str) -> String {
+    let head = format!("Host: localhost\r\n{}", basic(PASSWORD));
+    http_with(server.http(), &format!("GET {path}"), &head, "").await
+}
+
+async fn health(server: &TestServer) -> Value {
+    serde_json::from_str(parts(&get(server, "/api/v1/groups/g/health").await).1).unwrap()
+}
+
+#[tokio::test]
+async fn the_key_of_a_stall_is_named_only_with_read_on_the_topic() {
+    let server = start(http_too).await;
+    let mut admin = Client::connect(server.endpoint()).await;
+    enable(&server).await;
+    admin.create_topic("t", 1, &[("retention.ms", "-1")]).await;
+    let mut bad = BatchBuilder::new();
+    bad.append(3, Some(KEY.as_bytes()), Some(b"a job"), &[]);
+    for batch in [numbered(0..3), bad.finish().unwrap(), numbered(4..10)] {
+        admin.produce("t", 0, batch).await;
+    }
+    let mut member = Member::enter(&server, LIBRDKAFKA).await;
+    member.client.fetch("t", 0, 0, 0).await;
+    member.commit(3).await;
+
+    grant(&mut admin, &[(Group, Describe), (Topic, Read)]).await;
+    until(async || {
+        server.tick().await;
+        member.follow().await;
+        member.client.fetch("t", 0, 3, 0).await;
+        health(&server).await["stalls"][0]["key"]["text"] == KEY
+    })
+    .await;
+
+    grant(
+        &mut admin,
+        &[(Group, Describe), (Topic, Describe), (Cluster, Describe)],
+    )
+    .await;
+    let described = health(&server).await;
+    assert_eq!(described["stalls"][0]["offset"], 3, "{described}");
+    assert_eq!(described["stalls"][0]["may_suspend_key"], Value::Null);
+    let reads = ROUTES
+        .iter()
+        .filter(|(method, path, _)| *method == "GET" && !path.contains("/events"));
+    for (_, path, _) in reads {
+        let path = path.replace("{group}", "g").replace("{topic}", "t");
+        let response = get(&server, &path).await;
+        assert!(!response.contains(KEY), "{path}: {response}");
+    }
+}
