@@ -4,6 +4,7 @@ use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::sets::Set;
 use anabranch_sim::plan::{Backend, Layout, tenants};
+use anabranch_sim::twins::Draws;
 use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
 use clap::Parser;
@@ -65,6 +66,9 @@ pub(crate) struct Args {
     /// With --twins, draws only short incidents in which rebalances cost little, as --advise always does.
     #[arg(long, requires = "twins", conflicts_with = "case")]
     pub(crate) basic: bool,
+    /// With --twins, draws keys that fail, and members that go back to them.
+    #[arg(long, requires = "twins", conflicts_with_all = ["case", "basic", "advise"])]
+    pub(crate) failing: bool,
     /// With --twins, sets this for the elastic twin's group, or else for both brokers. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", requires = "twins", conflicts_with = "advise")]
     pub(crate) set: Vec<anabranch_sim::twins::Setting>,
@@ -120,7 +124,11 @@ impl Args {
             seeds: self.first..self.first.saturating_add(self.seeds()),
             case: self.case.as_deref(),
             has_default_seeds: self.seeds.is_none() && self.first == 1,
-            is_basic: self.basic,
+            draws: match (self.basic, self.failing) {
+                (true, _) => Draws::Basic,
+                (_, true) => Draws::Failing,
+                _ => Draws::Full,
+            },
             settings: &self.set,
             failures: self.failures.as_deref(),
             is_harm_only: self.no_harm,

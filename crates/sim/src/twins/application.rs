@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::failing::Failures;
 use super::outage::Outage;
 use super::settings::Setting;
 use super::topics::TopicLayout;
@@ -58,6 +59,10 @@ pub(super) enum Keys {
     Hot(f64),
     /// Each key has so many records in a row.
     Runs(u32),
+    /// All records have this key.
+    One(u32),
+    /// All records have this key, and go to the partitions in turn.
+    Tenant(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -205,6 +210,7 @@ pub(super) struct Application {
     pub(super) settings: Vec<Setting>,
     pub(super) retention: Option<Retention>,
     pub(super) outage: Option<Outage>,
+    pub(super) failures: Option<Failures>,
     pub(super) offset_reset: OffsetReset,
     pub(super) library: Library,
     pub(super) protocol: Protocol,
@@ -458,6 +464,9 @@ impl fmt::Display for Application {
         }
         if let Some(outage) = self.outage {
             writeln!(out, "    work: {outage:.1?}")?;
+        }
+        if let Some(failures) = &self.failures {
+            write!(out, "{failures}")?;
         }
         if self.has_second_topic {
             writeln!(out, "    topic: all partitions but the first are a second topic")?;

@@ -45,6 +45,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         settings: Vec::new(),
         retention: None,
         outage: None,
+        failures: None,
         offset_reset: OffsetReset::Latest,
         library: Library::Librdkafka,
         protocol: Protocol::Eager("range"),

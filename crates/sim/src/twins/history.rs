@@ -6,6 +6,7 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::Offset;
 
 use super::advice::GroupLog;
+use super::failing::FailureLog;
 use super::input::Record;
 use super::time::{Micros, ORIGIN, seconds};
 
@@ -66,6 +67,7 @@ pub(super) struct History {
     pub(super) mixed_responses: usize,
     pub(super) ended: Micros,
     pub(super) group_log: GroupLog,
+    pub(super) failures: FailureLog,
 }
 
 impl History {
@@ -93,6 +95,7 @@ impl History {
             mixed_responses: 0,
             ended: ORIGIN,
             group_log: GroupLog::default(),
+            failures: FailureLog::default(),
         }
     }
 

@@ -65,6 +65,7 @@ fn draw_key(keys: Keys, nth: u32, rng: &mut Rng) -> u32 {
         Keys::Hot(part) if fraction(rng) < part => 0,
         Keys::Hot(_) => 1 + rng.below(COLD_KEYS) as u32,
         Keys::Runs(length) => nth / length,
+        Keys::One(key) | Keys::Tenant(key) => key,
     }
 }
 
@@ -85,7 +86,10 @@ pub(super) fn records(application: &Application) -> Vec<Record> {
             }
             records.push(Record {
                 arrival: micros(sent_s),
-                partition: Rng::new(key.into()).below(stream.partitions as u64) as i32,
+                partition: match stream.keys {
+                    Keys::Tenant(_) => nth as i32 % stream.partitions,
+                    _ => Rng::new(key.into()).below(stream.partitions as u64) as i32,
+                },
                 key,
                 cost: micros(cost_s),
                 previous: None,

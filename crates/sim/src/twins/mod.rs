@@ -15,6 +15,7 @@ mod broker;
 mod cases;
 mod database;
 mod draw;
+mod failing;
 mod history;
 mod ideal;
 mod input;
@@ -54,6 +55,17 @@ use topics::TopicLayout;
 
 use crate::fingerprint::Fingerprint;
 
+/// The applications that seeds draw.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Draws {
+    /// All loads and costs, without failing records.
+    Full,
+    /// Short incidents, in which rebalances cost little.
+    Basic,
+    /// Keys that fail, and members that go back to them.
+    Failing,
+}
+
 /// Which applications to run, and how.
 #[derive(Debug)]
 pub struct Options<'a> {
@@ -63,8 +75,8 @@ pub struct Options<'a> {
     pub case: Option<&'a str>,
     /// Whether a named application runs its own seeds instead, and is checked against its known failures.
     pub has_default_seeds: bool,
-    /// Whether to draw only short incidents, in which rebalances cost little.
-    pub is_basic: bool,
+    /// What the seeds draw without a named application.
+    pub draws: Draws,
     /// The settings that override those of each application.
     pub settings: &'a [Setting],
     /// Whether the set passes if no seed violates an oracle that forbids harm, whatever the others say.
@@ -82,7 +94,7 @@ pub struct Options<'a> {
 struct Pair<'a> {
     seed: u64,
     case: Option<&'static Case>,
-    is_basic: bool,
+    draws: Draws,
     settings: &'a [Setting],
     known_failures: &'static [Oracle],
 }
@@ -102,7 +114,7 @@ impl Options<'_> {
         let Some(path) = self.failures else {
             return Ok(());
         };
-        let mut flags = flags(self.case, self.is_basic, self.settings);
+        let mut flags = flags(self.case, self.draws, self.settings);
         if self.case.is_none() || !self.has_default_seeds {
             let Range { start, end } = self.seeds;
             write!(flags, " --first {start} --seeds {}", end - start)?;
@@ -122,7 +134,7 @@ impl Options<'_> {
         seeds.map(move |seed| Pair {
             seed,
             case,
-            is_basic: self.is_basic,
+            draws: self.draws,
             settings: self.settings,
             known_failures,
         })
@@ -131,10 +143,11 @@ impl Options<'_> {
 
 impl Pair<'_> {
     fn application(self) -> Application {
-        let mut application = match self.case {
-            Some(case) => (case.application)(self.seed),
-            None if self.is_basic => draw::basic(self.seed),
-            None => draw::application(self.seed),
+        let mut application = match (self.case, self.draws) {
+            (Some(case), _) => (case.application)(self.seed),
+            (None, Draws::Full) => draw::application(self.seed),
+            (None, Draws::Basic) => draw::basic(self.seed),
+            (None, Draws::Failing) => draw::failing::application(self.seed),
         };
         for setting in self.settings {
             setting.apply(&mut application);
@@ -231,7 +244,7 @@ impl Pair<'_> {
                 writeln!(out, "--- seed {name}: ABORTED: {error:#}\n{}", self.application())?;
             }
         }
-        let flags = flags(self.case.map(|case| case.name), self.is_basic, self.settings);
+        let flags = flags(self.case.map(|case| case.name), self.draws, self.settings);
         let seed = self.seed;
         writeln!(
             out,
@@ -242,11 +255,12 @@ impl Pair<'_> {
 }
 
 /// Returns the flags that select applications and their settings, each after a space.
-fn flags(case: Option<&str>, is_basic: bool, settings: &[Setting]) -> String {
-    let mut flags = match case {
-        Some(name) => format!(" --case {name}"),
-        None if is_basic => " --basic".to_owned(),
-        None => String::new(),
+fn flags(case: Option<&str>, draws: Draws, settings: &[Setting]) -> String {
+    let mut flags = match (case, draws) {
+        (Some(name), _) => format!(" --case {name}"),
+        (None, Draws::Full) => String::new(),
+        (None, Draws::Basic) => " --basic".to_owned(),
+        (None, Draws::Failing) => " --failing".to_owned(),
     };
     flags.extend(settings.iter().map(|setting| format!(" --set {setting}")));
     flags

@@ -6,12 +6,13 @@ use std::ops::Range;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Caller;
 use anabranch_core::ids::Offset;
-use anabranch_wire::batch::BatchBuilder;
+use anabranch_wire::batch::{BatchBuilder, HeaderField};
 use anyhow::{Result, ensure};
 
 use super::application::{Application, Retention, Scaling};
 use super::broker::{Broker, clocks_at};
 use super::database::Database;
+use super::failing::{EarlyCommit, TENANT_HEADER};
 use super::history::History;
 use super::input::{Record, arrived_by, fraction};
 use super::member::{Event, Member, commit_request};
@@ -58,6 +59,8 @@ struct Written {
     ids: Vec<u32>,
     /// How many of them retention has deleted.
     deleted: usize,
+    /// All records below this offset are known to be processed.
+    processed: usize,
 }
 
 /// Everything of a run but its members.
@@ -114,6 +117,25 @@ impl World<'_> {
             self.queue.push(next, Action::Delete(retention));
         }
         Ok(())
+    }
+
+    /// Notes a committed offset that has passed an unprocessed record.
+    fn check_committed(&mut self) {
+        for (partition, written) in (0..).zip(&mut self.written) {
+            let rest = written.ids[written.processed..].iter();
+            written.processed += rest
+                .take_while(|id| self.history.processed[**id as usize].is_some())
+                .count();
+            let committed = self.broker.committed(partition).unwrap_or(0) as usize;
+            if committed > written.processed {
+                self.history.failures.early_commit.get_or_insert(EarlyCommit {
+                    at: self.broker.now,
+                    partition,
+                    committed,
+                    unprocessed: written.processed,
+                });
+            }
+        }
     }
 
     /// Returns when a call of this duration ends that a member makes now, after it has waited for the database.
@@ -316,6 +338,9 @@ impl Run<'_> {
         {
             visit(&mut world.broker);
         }
+        if world.application.failures.is_some() {
+            world.check_committed();
+        }
         world.broker.wake_fetches()?;
         while let Some((member, response)) = world.broker.responses.pop() {
             let is_mixed = self.members[member].mixes(world, &response);
@@ -340,7 +365,20 @@ impl Run<'_> {
             value[..4].copy_from_slice(&(self.produced as u32).to_be_bytes());
             let key = record.key.to_be_bytes();
             let batch = batches.entry(record.partition).or_default();
-            batch.append(clocks_at(now).wall_ms, Some(&key), Some(&value), &[]);
+            let wall_ms = clocks_at(now).wall_ms;
+            if world.application.has_ordering_key() {
+                batch.append(
+                    wall_ms,
+                    Some(&value[..4]),
+                    Some(&value),
+                    &[HeaderField {
+                        key: TENANT_HEADER,
+                        value: Some(&key),
+                    }],
+                );
+            } else {
+                batch.append(wall_ms, Some(&key), Some(&value), &[]);
+            }
             if batch.size() >= world.application.batch_bytes {
                 let full = std::mem::take(batch).finish()?;
                 world.broker.append(record.partition, full)?;

@@ -234,6 +234,9 @@ impl Summary {
             Oracle::Outage,
             Oracle::NoLoss,
             Oracle::KeyOrder,
+            Oracle::CommitWaits,
+            Oracle::AllKeysFail,
+            Oracle::GivingUpEnds,
         ];
         self.aborted.is_empty()
             && forbidding

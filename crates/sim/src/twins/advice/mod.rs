@@ -176,7 +176,7 @@ pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
         for pair in options.pairs(case) {
             // `Cluster` shows neither retention nor members that leave, so the draws are always the basic ones.
             let pair = Pair {
-                is_basic: true,
+                draws: super::Draws::Basic,
                 ..pair
             };
             let application = pair.application();

@@ -1,6 +1,7 @@
 //! What an operator or an autoscaler can ask the broker about the group.
 
 use anabranch_core::elastic::{Snapshot, Workload};
+use anabranch_core::ids::Offset;
 use anabranch_engine::counting::Counted;
 
 use super::{Broker, GROUP, clocks_at};
@@ -37,6 +38,12 @@ impl Broker {
         let room = if may_split { u64::MAX } else { partitions as u64 };
         let room = room.min(node.groups().downstream_limit(GROUP).unwrap_or(u64::MAX));
         Some((workload.members_needed() + self.keepers().len() as u64).clamp(1, room))
+    }
+
+    /// Returns the committed offset that a reader outside the group sees.
+    pub(in crate::twins) fn committed(&self, partition: i32) -> Option<Offset> {
+        let groups = self.engine.node().groups();
+        groups.committed(GROUP, self.layout.locate(partition))
     }
 
     /// Returns the group as an operator sees it.

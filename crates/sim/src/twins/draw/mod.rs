@@ -7,6 +7,7 @@
 //! must keep its application.
 
 mod changes;
+pub(super) mod failing;
 mod full;
 
 pub(super) use full::application;
@@ -369,6 +370,7 @@ impl Draw {
             settings: Vec::new(),
             retention: None,
             outage: None,
+            failures: None,
             offset_reset: OffsetReset::Latest,
             library,
             protocol: self.protocol(library),

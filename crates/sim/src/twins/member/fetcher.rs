@@ -26,8 +26,14 @@ const ERROR_BACKOFF: Micros = 500_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Buffered {
     pub(super) id: u32,
-    partition: i32,
+    pub(super) partition: i32,
     offset: Offset,
+}
+
+impl fmt::Display for Buffered {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Offsets(&[(self.partition, self.offset)]).fmt(out)
+    }
 }
 
 #[derive(Default)]
@@ -139,6 +145,27 @@ impl Fetcher {
             state.fetch_offset = Some(committed);
             state.stored = Some(committed);
             state.committed = Some(committed);
+        }
+    }
+
+    /// Seeks to the first of these records in each partition, and drops what is buffered of it.
+    pub(super) fn go_back(&mut self, application: &Application, records: &[Buffered]) {
+        let firsts = records
+            .iter()
+            .rev()
+            .map(|record| (record.partition, record.offset));
+        let mut offsets = BTreeMap::new();
+        offsets.extend(firsts);
+        self.buffer
+            .retain(|record| !offsets.contains_key(&record.partition));
+        for (partition, offset) in offsets {
+            let state = self.partitions.entry(partition).or_default();
+            state.fetch_offset = Some(offset);
+            state.buffered = 0;
+            state.end_position = None;
+            if application.stores_ahead() {
+                state.stored = Some(offset);
+            }
         }
     }
 
@@ -285,7 +312,7 @@ impl Fetcher {
                 }
             }
         }
-        if state.buffered == 0 && matches!(application.commit, Commit::Timer(_)) {
+        if state.buffered == 0 && application.stores_ahead() {
             state.stored = state.stored.max(state.end_position);
         }
         Ok(state.buffered - before)
@@ -293,7 +320,6 @@ impl Fetcher {
 
     /// Hands up to `count` records to the application. With auto-commit that stores their offsets.
     pub(super) fn take(&mut self, application: &Application, count: usize, into: &mut Vec<Buffered>) {
-        let is_auto = matches!(application.commit, Commit::Timer(_));
         if application.channel_records.is_some() {
             let waiting =
                 |record: &Buffered| self.partitions.get(&record.partition).map(|state| state.buffered);
@@ -303,7 +329,7 @@ impl Fetcher {
             into.push(record);
             let state = self.partitions.entry(record.partition).or_default();
             state.buffered -= 1;
-            if is_auto {
+            if application.stores_ahead() {
                 let end = state.end_position.filter(|_| state.buffered == 0);
                 state.stored = end.max(Some(record.offset + 1));
             }

@@ -8,6 +8,7 @@ mod fetcher;
 mod key_cache;
 mod membership;
 mod offsets;
+mod retries;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use fetcher::{Buffered, Fetcher};
 use key_cache::KeyCache;
 use membership::{Membership, Rebalance};
 pub(super) use offsets::commit_request;
+use retries::Retries;
 
 /// `retry.backoff.ms`, the same in both libraries.
 const RETRY_BACKOFF: Micros = 100_000;
@@ -55,6 +57,8 @@ enum Task {
     /// Spends so many seconds in a rebalance callback, which no slowdown affects.
     Callback(f64),
     Process(Buffered),
+    /// Goes back to the first of these records in each partition.
+    Seek(Vec<Buffered>),
     /// Commits, and waits for the response.
     Commit,
     Revoke(BTreeSet<i32>),
@@ -84,6 +88,7 @@ pub(super) struct Member {
     /// When the application last polled.
     polled: Micros,
     cache: KeyCache,
+    retries: Retries,
     membership: Membership,
     fetcher: Fetcher,
     thread: Thread,
@@ -125,6 +130,7 @@ impl Member {
             is_about_to_hang: false,
             polled: ORIGIN,
             cache: KeyCache::default(),
+            retries: Retries::default(),
             membership: Membership::new(index, caller(2 * index + 1), seed),
             fetcher: Fetcher::new(index, caller(2 * index + 2)),
             thread: Thread::Stopped,
@@ -392,6 +398,8 @@ impl Member {
                 self.membership.leave(world);
                 self.stop(world);
             }
+            Task::Seek(records) => self.fetcher.go_back(application, &records),
+            Task::Process(buffered) if self.fails_at(world, buffered) => {}
             Task::Process(buffered) => match application.outage.filter(|outage| outage.includes(now)) {
                 None => ends = self.process(world, buffered, slowness),
                 Some(outage) if outage.reaction == Reaction::Block => {
@@ -416,6 +424,7 @@ impl Member {
                         member: self.index,
                     });
                     self.cache = KeyCache::default();
+                    self.retries = Retries::default();
                 }
                 let index = self.index;
                 world
@@ -469,7 +478,7 @@ impl Member {
         self.is_paused = false;
         self.uncommitted += 1;
         match world.application.commit {
-            Commit::Timer(_) => {}
+            _ if world.application.stores_ahead() => {}
             Commit::Count(records) if self.uncommitted >= records => {
                 self.fetcher.store(buffered);
                 self.tasks.push_front(Task::Commit);

@@ -1,5 +1,6 @@
 //! Drawn applications that an oracle does not judge. The summary still counts them, each kind in a row of its own.
 
+use super::failing::SHORT_BACKOFF_S;
 use super::{Figures, Oracle};
 use crate::twins::application::{Application, MERGE_DELAY_S, Scaling};
 
@@ -40,6 +41,11 @@ pub(in crate::twins) fn kinds_apart(application: &Application, off: &Figures) ->
             application.merge_delay_s() != MERGE_DELAY_S,
         ),
         (Oracle::KeyOrder, "off twin breaks it", off.out_of_order > 0),
+        (
+            Oracle::StepsAside,
+            "back-off above 1 s",
+            application.longest_backoff_s() > SHORT_BACKOFF_S,
+        ),
         (Oracle::Together, "any application", true),
     ];
     let applying = kinds.into_iter().filter(|(.., applies)| *applies);

@@ -18,10 +18,16 @@ pub(in crate::twins) enum Oracle {
     Outage,
     NoLoss,
     KeyOrder,
+    StepsAside,
+    StepsAsideAtAll,
+    CommitWaits,
+    AllKeysFail,
+    Recovers,
+    GivingUpEnds,
 }
 
 impl Oracle {
-    pub(in crate::twins) const ALL: [Self; 16] = [
+    pub(in crate::twins) const ALL: [Self; 22] = [
         Self::Untouched,
         Self::NeverSlower,
         Self::NoHarmLasts,
@@ -38,6 +44,12 @@ impl Oracle {
         Self::Outage,
         Self::NoLoss,
         Self::KeyOrder,
+        Self::StepsAside,
+        Self::StepsAsideAtAll,
+        Self::CommitWaits,
+        Self::AllKeysFail,
+        Self::Recovers,
+        Self::GivingUpEnds,
     ];
 
     pub(in crate::twins) fn name(self) -> &'static str {
@@ -58,6 +70,12 @@ impl Oracle {
             Self::Outage => "outage",
             Self::NoLoss => "no loss",
             Self::KeyOrder => "key order",
+            Self::StepsAside => "steps aside in 25 s",
+            Self::StepsAsideAtAll => "steps aside at all",
+            Self::CommitWaits => "the commit waits",
+            Self::AllKeysFail => "all keys fail",
+            Self::Recovers => "a key recovers",
+            Self::GivingUpEnds => "giving up ends",
         }
     }
 
@@ -74,7 +92,13 @@ impl Oracle {
             | Self::Even
             | Self::Outage
             | Self::NoLoss
-            | Self::KeyOrder => 100,
+            | Self::KeyOrder
+            | Self::StepsAside
+            | Self::StepsAsideAtAll
+            | Self::CommitWaits
+            | Self::AllKeysFail
+            | Self::Recovers
+            | Self::GivingUpEnds => 100,
         }
     }
 }

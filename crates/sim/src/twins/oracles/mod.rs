@@ -2,6 +2,7 @@
 
 mod apart;
 mod drift;
+mod failing;
 mod list;
 mod moves;
 mod partitions;
@@ -81,6 +82,7 @@ pub(super) struct Figures {
     pub(super) drains_s: Vec<f64>,
     /// The same times, without the records that were never processed. Other oracles judge those.
     pub(super) backlogs_s: Vec<f64>,
+    /// Without the records of failing keys.
     pub(super) p99_wait_s: f64,
     pub(super) longest_wait_s: f64,
     pub(super) revocations: usize,
@@ -135,6 +137,8 @@ pub(super) struct Comparison {
     pub(super) races_retention: bool,
     /// `None` without a standing split.
     pub(super) standing: Option<Evenness>,
+    /// The verdicts of the oracles for failing keys; `None` if nothing fails.
+    pub(super) failing: Option<Vec<Verdict>>,
     /// See [`kinds_apart`]. A named application has none.
     pub(super) apart: Vec<(Oracle, &'static str)>,
 }
@@ -144,9 +148,10 @@ fn healthy_wait_s(application: &Application) -> f64 {
 }
 
 /// Returns the time allowed for one handover: a heartbeat for the old owner and one for the new, the call that the
-/// old owner finishes, and the price of a rebalance.
+/// old owner finishes or its back-off, and the price of a rebalance.
 pub(super) fn handover_s(application: &Application, history: &History) -> f64 {
-    let callbacks_s = application.cost.poll_s + application.cost.rebalance_s();
+    let callbacks_s =
+        application.cost.poll_s + application.cost.rebalance_s() + application.longest_backoff_s();
     2.0 * seconds(history.heartbeat_interval).max(REACTION_MIN_S) + callbacks_s + HANDOVER_EXTRA_S
 }
 
@@ -165,7 +170,11 @@ pub(super) fn merge_deadline_s(application: &Application, records: &[Record], hi
 impl Figures {
     pub(super) fn of(application: &Application, records: &[Record], history: &History) -> Self {
         let wait_s = |(id, record)| history.wait_s(id, record);
-        let mut waits_s = Vec::from_iter(records.iter().enumerate().map(wait_s));
+        let all = records.iter().enumerate();
+        let others = all
+            .clone()
+            .filter(|(_, record)| !application.is_failing_key(record.key));
+        let mut waits_s = Vec::from_iter(others.map(wait_s));
         waits_s.sort_unstable_by(f64::total_cmp);
         let drain_s = |to_s: f64| (history.completed_s(arrived_by(records, to_s)) - to_s).max(0.0);
         let backlog_s =
@@ -178,7 +187,7 @@ impl Figures {
             drains_s: incidents.clone().map(|incident| drain_s(incident.to_s)).collect(),
             backlogs_s: incidents.map(|incident| backlog_s(incident.to_s)).collect(),
             p99_wait_s: percentile(&waits_s, 99).unwrap_or(0.0),
-            longest_wait_s: percentile(&waits_s, 100).unwrap_or(0.0),
+            longest_wait_s: all.map(wait_s).fold(0.0, f64::max),
             revocations: history.revocations.len(),
             revocations_in_outage: application
                 .outage
@@ -264,6 +273,7 @@ impl Comparison {
             drift: Drift::of(application, records, elastic),
             races_retention: application.retention.is_some() && !is_killed,
             standing: application.is_standing().then(|| Evenness::of(elastic)),
+            failing: failing::verdicts(application, records, off, elastic),
             apart: Vec::new(),
         }
     }
@@ -275,7 +285,8 @@ impl Comparison {
             oracle,
             violation: self.violation(oracle),
         };
-        applying.map(verdict).collect()
+        let failing = self.failing.iter().flatten().cloned();
+        applying.map(verdict).chain(failing).collect()
     }
 
     /// Returns whether the elastic twin loses nothing to retention where the off twin loses nothing, if only because
@@ -292,6 +303,8 @@ impl Comparison {
             {
                 false
             }
+            // A key that waits for its turn outlasts the off twin's incident.
+            Oracle::Settles | Oracle::Together if self.failing.is_some() => false,
             Oracle::Untouched | Oracle::Ends if self.standing.is_some() => false,
             Oracle::Even if self.standing.is_none() => false,
             Oracle::Untouched | Oracle::Even => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
@@ -308,6 +321,13 @@ impl Comparison {
             | Oracle::FewMoves
             | Oracle::NoLoss
             | Oracle::KeyOrder => true,
+            // `failing` has their verdicts.
+            Oracle::StepsAside
+            | Oracle::StepsAsideAtAll
+            | Oracle::CommitWaits
+            | Oracle::AllKeysFail
+            | Oracle::Recovers
+            | Oracle::GivingUpEnds => false,
         }
     }
 
@@ -366,6 +386,12 @@ impl Comparison {
                     elastic.out_of_order, off.out_of_order
                 )
             }),
+            Oracle::StepsAside
+            | Oracle::StepsAsideAtAll
+            | Oracle::CommitWaits
+            | Oracle::AllKeysFail
+            | Oracle::Recovers
+            | Oracle::GivingUpEnds => None,
         }
     }
 
@@ -408,9 +434,9 @@ impl Comparison {
     }
 
     /// Returns the elastic twin's ideal time, plus an allowance, over its actual time in its worst incident. Returns
-    /// `None` unless an incident is long enough and leaves capacity unused with the mode off, where no record expires.
+    /// `None` unless an incident is long enough and leaves capacity unused with the mode off, where no record expires or fails.
     pub(super) fn efficiency_with(&self, allowance_s: f64) -> Option<f64> {
-        if self.off.expired > 0 {
+        if self.off.expired > 0 || self.failing.is_some() {
             return None;
         }
         let incidents = self

@@ -60,6 +60,7 @@ fn healthy() -> Comparison {
         drift: Drift::Unmeasured,
         races_retention: false,
         standing: None,
+        failing: None,
         apart: Vec::new(),
     }
 }
@@ -415,7 +416,7 @@ fn a_bad_setting_is_rejected_before_any_run() {
             seeds: 1..2,
             case: None,
             has_default_seeds: false,
-            is_basic: false,
+            draws: Draws::Full,
             settings: &[Setting::new(key, "soon")],
             is_harm_only: false,
             is_traced: false,
