@@ -34,6 +34,7 @@ mod deferral;
 mod deleted_records;
 mod drill;
 mod estimates;
+mod failing;
 mod history;
 mod keepers;
 pub(crate) mod key_reset;

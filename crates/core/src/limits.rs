@@ -316,6 +316,12 @@ limits! {
             "How long that search delivers its suspects in portions after a failure.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
+        FAILING_KEYS_MAX: usize = 64, "failing.keys.max", "keys",
+            "Failing keys that one group has set aside.";
+        FAILING_TURN_WAIT_MS_MIN: u64 = 120_000, "failing.turn.wait.ms.min", "milliseconds",
+            "A failing key waits for its turn beside another for as long as it has failed, and at least this long.";
+        FAILING_TURN_WAIT_MS_MAX: u64 = 1_800_000, "failing.turn.wait.ms.max", "milliseconds",
+            "The longest that a failing key waits for its turn, unless its member has no revocation left.";
         ORDERING_KEYS_MAX: usize = 4, "ordering.keys.max", "keys",
             "Different ordering keys that groups may set for one topic; its records are decompressed and parsed once for each.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
@@ -356,7 +362,7 @@ limits! {
         SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds" internal,
             "They are delivered in portions that get a member through all of them in this time. After twice this time no member is held back for them any more. The window of a member that has not committed for this long is twice what its speed asks for.";
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
-            "The slot of a slow record waits for a member without a slice as long as its last member stood at it: at least 30 s, at most this.";
+            "The key of a slow record waits for a member without work as long as its last member stood at it: at least 30 s, at most this.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
             "How long a retired slice id rests before it names another slice: applications store offsets and come back to them. Ids below 128 can return sooner when they are short.";
         MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds" internal,

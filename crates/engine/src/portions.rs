@@ -4,14 +4,14 @@ use std::ops::Range;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::Caller;
-use anabranch_core::group::elastic::Sent;
-use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_core::group::elastic::{Delivered, Sent};
+use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_wire::batch::BatchIter;
 
 use crate::Engine;
 use crate::fetch::{Fetch, Look, Reads};
 use crate::journal::Appender;
-use crate::share::redriven_for;
+use crate::share::{first_key, redriven_for};
 use crate::slice_fetch::Part;
 
 /// A response is long if it spans more offsets than one default poll of a Java consumer takes. Reporting shorter ones
@@ -39,7 +39,7 @@ pub(crate) fn long_responses(fetch: &Fetch, look: &Look, reads: &Reads) -> Vec<(
     each.collect()
 }
 
-/// An unsplit partition that is read without a limit, perhaps for a group with a dead-letter topic.
+/// An unsplit partition that is read without a limit, perhaps by a member whose failures are watched.
 #[derive(Debug)]
 pub(crate) struct Watched {
     at: usize,
@@ -79,13 +79,13 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Reports the records of an unlimited response that is about to leave.
-    pub(crate) fn note_watched(&mut self, caller: &Caller, watched: &[Watched]) {
+    pub(crate) fn note_watched(&mut self, now: Now, caller: &Caller, watched: &[Watched]) {
         for one in watched {
             if let Some(offsets) = one.offsets.clone()
                 && let Some(at) = SliceOffset::new(None, offsets.start)
             {
                 let (groups, topics) = self.node.groups_mut();
-                groups.search_delivered(&topics, caller, one.key, at, &Sent::Offsets(offsets));
+                groups.search_delivered(now, &topics, caller, one.key, at, &Sent::Offsets(offsets));
             }
         }
     }
@@ -103,7 +103,7 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Reports the records of a limited response that is about to leave.
-    pub(crate) fn note_portions(&mut self, caller: &Caller, look: &Look, reads: &Reads) {
+    pub(crate) fn note_portions(&mut self, now: Now, caller: &Caller, look: &Look, reads: &Reads) {
         for pair in look.iter().zip(reads) {
             let (Ok(seen), Ok(read)) = pair else { continue };
             let (key, slice) = match &seen.part {
@@ -120,7 +120,14 @@ impl<J: Appender> Engine<J> {
             {
                 let (groups, topics) = self.node.groups_mut();
                 groups.records_delivered(caller, key, slice, &read.records);
-                groups.search_delivered(&topics, caller, key, at, &Sent::Records(&read.records));
+                groups.search_delivered(now, &topics, caller, key, at, &Sent::Records(&read.records));
+                let delivered = Delivered {
+                    key,
+                    first: at,
+                    records: &read.records,
+                    first_key: &|scheme| first_key(batches, scheme),
+                };
+                groups.portion_delivered(now, &topics, caller, &delivered);
                 if let [only] = read.records[..] {
                     groups.suspect_delivered(key, only.offset, &|| redriven_for(batches));
                 }

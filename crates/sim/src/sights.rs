@@ -118,8 +118,6 @@ sights! {
     Split: "a share was divided for a member without work",
     Stolen: "a member that had drained its share took from another",
     Isolated: "a hot key was given a share of its own",
-    SlowRecordIsolated: "slots left a member that stood at a slow record",
-    SlowRecordRetried: "the slot of a slow record was set aside, and given to a member again",
     Merged: "slots without a holder were given to a member",
     MovedForKeepers: "a quiet partition or a slice moved between a keeper and a helper",
     Folded: "shares of a quiet partition flowed together",

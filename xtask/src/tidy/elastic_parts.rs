@@ -22,6 +22,7 @@ const PARTS: &[&str] = &[
     "control",
     "layout",
     "deferral",
+    "failing",
     "tenants",
     "dead_letters",
     "drill",

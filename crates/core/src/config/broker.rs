@@ -57,6 +57,7 @@ pub const KEYS: &[ConfigKey] = &[
         "Whether topics can be deleted by request."),
     elastic::BROKER_BALANCE_COOLDOWN,
     elastic::COMMIT_EVIDENCE.broker,
+    elastic::FAILING_KEY.broker,
     elastic::FENCE_TIMEOUT.broker,
     elastic::HANDOVER.broker,
     elastic::BROKER_INTERVAL,

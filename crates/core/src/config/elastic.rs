@@ -32,6 +32,10 @@ rows! {
         "Which commit proves that records are done, so that slots whose records were already delivered can move. \
          previous: the commit before the newest one must cover them, since many clients commit what they are still \
          working on. latest: the newest commit is enough; only for applications that commit after the work.";
+    FAILING_KEY: "elastic.failing.key.ms", Long, "8000", Check::AtLeast(-1),
+        "How long a member of an enabled group must keep going back to one record before its key counts as failing, in \
+         milliseconds. One member then retries that key in order, and the others read all other keys. With -1 no key is set \
+         aside, and a record that keeps failing stops its partition or slice, as on Kafka.";
     FENCE_TIMEOUT: "elastic.fence.timeout.ms", Long, "30000", Check::AtLeast(100),
         "Only with elastic.handover=seamless: how long slots wait for the commits of the member that releases them, in \
          milliseconds; no longer than elastic.split.cooldown.ms once that member has nothing left to do. After that they \

@@ -51,6 +51,7 @@ pub const KEYS: &[ConfigKey] = &[
         "The connector.class of the Kafka Connect sink that the group belongs to, as `anabranch group enable --connector` \
          sets it. Connect's tasks are split only in an enabled group that has this, and never if the connector is \
          known to be unsafe with any settings."),
+    elastic::FAILING_KEY.group,
     elastic::FENCE_TIMEOUT.group,
     elastic::HANDOVER.group,
     elastic::GROUP_INTERVAL,

@@ -40,6 +40,7 @@ pub const KEYS: &[ConfigKey] = &[
          reads the topic from its start must finish within this time to see every deletion.")
         .from(&[("log.cleaner.delete.retention.ms", 1)]),
     elastic::COMMIT_EVIDENCE.topic,
+    elastic::FAILING_KEY.topic,
     elastic::FENCE_TIMEOUT.topic,
     elastic::HANDOVER.topic,
     elastic::MERGE_DELAY.topic,

@@ -13,19 +13,21 @@ use crate::group::{Caller, Effects, Topics};
 use crate::ids::{Now, Offset, TopicId};
 
 impl Coordinator {
-    /// Returns whether a group needs [`Self::search_delivered`] for this topic, because it has a dead-letter topic.
+    /// Returns whether a group needs [`Self::search_delivered`] for this topic, because it has a dead-letter topic or a
+    /// member that goes back.
     pub fn watches_deliveries(&self, topic: TopicId) -> bool {
-        self.elastic().dead_letters.watches(topic)
+        self.elastic().dead_letters.watches(topic) || self.elastic().failing.watches(topic)
     }
 
     /// Returns whether [`Self::watches_deliveries`] may hold for any topic.
     pub fn watches_any_deliveries(&self) -> bool {
-        self.elastic().letter_totals().next().is_some()
+        self.elastic().letter_totals().next().is_some() || self.elastic().failing.watches_any()
     }
 
     /// Notes the records that were read at `at`, of an unsplit partition or under a counted verdict, before the response leaves.
     pub fn search_delivered(
         &mut self,
+        now: Now,
         topics: &dyn Topics,
         caller: &Caller,
         key: TopicPartition,
@@ -33,6 +35,11 @@ impl Coordinator {
         sent: &Sent<'_>,
     ) {
         let (model, elastic) = self.inner.parts_mut();
+        if let Sent::Offsets(offsets) = sent {
+            elastic
+                .failing
+                .delivered_offsets(caller.connection, key, offsets.clone(), now.mono_ms);
+        }
         elastic.search_delivered((model, topics), caller, key, at, sent);
     }
 

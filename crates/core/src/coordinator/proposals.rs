@@ -121,7 +121,7 @@ impl Coordinator {
 fn summary_of_layout(batch: &Batch) -> Option<String> {
     let purpose = match batch.cause {
         Cause::Deferral => "of the deferral",
-        Cause::Tenants => "for loud or braked keys",
+        Cause::Tenants => "for loud, failing or braked keys",
         _ => return None,
     };
     let sources = BTreeSet::from_iter(batch.moves.iter().filter_map(|one| one.from.as_deref()));

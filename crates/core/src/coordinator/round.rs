@@ -45,9 +45,11 @@ impl Coordinator {
         let Some(snapshot) = self.measure(step, group, counts) else {
             return BTreeSet::new();
         };
-        if self.merge_at_barriers(step, group, &snapshot) == Round::Ends
-            || self.update_policy(step, group, &snapshot) == Round::Ends
-        {
+        if self.merge_at_barriers(step, group, &snapshot) == Round::Ends {
+            return BTreeSet::new();
+        }
+        self.review_failing_keys(step, group, &snapshot);
+        if self.update_policy(step, group, &snapshot) == Round::Ends {
             return BTreeSet::new();
         }
         let round = match self.policy(group) {
@@ -86,6 +88,8 @@ impl Coordinator {
             elastic.delivery.slow_start.forget_group(group);
             elastic.delivery.barriers.forget_group(group);
             elastic.control.forget_keepers(group);
+            elastic.failing.forget_group(group);
+            elastic.ownership.forget_keys_aside(group);
             elastic.tenants.forget_group(group);
             elastic.ownership.forget_shortages(group);
             return Round::Ends;

@@ -1,4 +1,4 @@
-//! The planning rounds of a group with loud or braked keys. The layout stands in for the planner.
+//! The planning rounds of a group with loud, failing or braked keys. The layout stands in for the planner.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +71,7 @@ impl Coordinator {
         }
         self.change(step, group, |elastic, group| {
             let text = if is_active {
-                "loud or braked keys are kept apart from all others"
+                "loud, failing or braked keys are kept apart from all others"
             } else {
                 "no keys are kept apart any more"
             };
@@ -92,7 +92,7 @@ impl Coordinator {
         Round::Ends
     }
 
-    /// Runs the round of a group with loud or braked keys. It continues only while a node cannot take the group from Kafka.
+    /// Runs the round of a group with loud, failing or braked keys. It continues only while a node cannot take the group from Kafka.
     pub(super) fn review_tenants(
         &mut self,
         step: &mut Step<'_>,
@@ -107,8 +107,9 @@ impl Coordinator {
             return Round::Ends;
         }
         let needs_keepers = self.elastic().trends.needs_keepers(group);
+        let retriers = self.elastic().failing.retriers(group);
         let goal = self.with_keys(step, group, |keys, sources| {
-            keys.goal(sources, snapshot, needs_keepers)
+            keys.goal(sources, snapshot, retriers, needs_keepers)
         });
         let (model, elastic) = self.inner.parts_mut();
         let split = Vec::from_iter(model.view(group).split_cursors().map(|(tp, _)| tp));
@@ -120,6 +121,7 @@ impl Coordinator {
         if !(exceeds_limit && self.lay_out(step, group, snapshot, &goal, Authority::Limit)) {
             self.lay_out(step, group, snapshot, &goal, authority);
         }
+        self.revoke_waiting_keys(step, group, snapshot);
         Round::Ends
     }
 
@@ -177,7 +179,7 @@ impl Coordinator {
         has_any
     }
 
-    fn with_keys<T>(
+    pub(super) fn with_keys<T>(
         &mut self,
         step: &Step<'_>,
         group: &str,

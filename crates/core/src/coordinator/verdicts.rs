@@ -7,6 +7,7 @@ use std::ops::Range;
 use super::Coordinator;
 use crate::cursor::{Record, SliceId, SliceOffset};
 use crate::elastic::delivery::may_be_paced;
+use crate::elastic::failing::FetchSources;
 use crate::group::elastic::{
     FetchAttempt, FetchLimit, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch,
 };
@@ -51,7 +52,12 @@ impl Coordinator {
             let is_as_on_kafka = verdict.screening == Screening::Serve
                 && verdict.limiter.is_none()
                 && request.offset < SliceOffset::OFFSET_END;
-            if !is_as_on_kafka || may_be_paced || self.watches_deliveries(request.key.0) {
+            let elastic = self.elastic();
+            let is_watched = elastic.dead_letters.watches(request.key.0)
+                || elastic
+                    .failing
+                    .concerns(&elastic.steering, caller.connection, request.key);
+            if !is_as_on_kafka || may_be_paced || is_watched {
                 verdicts.push(verdict);
             }
         }
@@ -67,6 +73,15 @@ impl Coordinator {
             self.locate(verdict);
         }
         let (model, elastic) = self.inner.parts_mut();
+        let sources = FetchSources {
+            model,
+            topics,
+            clients: &elastic.clients,
+            ownership: &elastic.ownership,
+            steering: &elastic.steering,
+            now_ms: now.mono_ms,
+        };
+        elastic.failing.limit(sources, fetch, &mut verdicts);
         let traffic = &elastic.control.traffic;
         elastic.delivery.limit_queues(
             (model, &elastic.ownership),
@@ -169,6 +184,10 @@ impl Coordinator {
             verdict.slice = Some(found);
             if verdict.records_max != Some(verdict.room()) {
                 verdict.limiter = Some(limiter);
+            }
+            // Only the response shows the key of a suspect.
+            if limiter == Limiter::SlowRecord && verdict.room() > 0 {
+                verdict.count_all();
             }
         }
         if let SearchLimit::Records(records) = verdict.search

@@ -209,5 +209,11 @@ faults! {
         KeyLayoutStays,
         /// With `elastic.keepers`, the layout for keys stands in for the planner although no key is loud.
         KeepersWithoutLoudKey,
+        /// A key at which a member keeps going back is never set aside.
+        FailingKeyStays,
+        /// Failing keys are set aside although all keys fail.
+        OutageMovesKeys,
+        /// A failing key that waits never gets its turn.
+        TurnNeverEnds,
     }
 }

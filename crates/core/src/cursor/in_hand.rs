@@ -1,7 +1,7 @@
 //! What a member has in hand: the records that it was sent and has not committed.
 
 use super::divided::Divided;
-use super::live::{HandedOut, Live, Mark, Record};
+use super::live::{HandedOut, Live, Record};
 use super::offset::{Position, SliceId};
 use crate::ids::Offset;
 use crate::slots::SlotSet;
@@ -49,22 +49,6 @@ impl Divided {
             let next = found.undone(from.max(offset)).into_iter().flatten().next();
             next.is_some_and(|record| record.offset == offset)
         })
-    }
-
-    /// The slots of a chain's tail whose fence would open at once if they were released now, whatever counts as evidence.
-    /// None if nothing can be released.
-    pub fn not_in_work(&self, live: &Live, name: SliceId) -> SlotSet {
-        let (Some(chain), Some(known)) = (self.chain(name), live.chains.get(&name)) else {
-            return SlotSet::empty();
-        };
-        if known.mark != Mark::Clear || live.is_blind(name) || !self.has_room(name, live) {
-            return SlotSet::empty();
-        }
-        chain
-            .tail()
-            .pieces
-            .slots()
-            .difference(&known.busy(known.sure, None))
     }
 
     /// What was handed out of each slice of a chain, and from where on it is not committed.

@@ -1,13 +1,10 @@
 //! A record that nobody can process, and an operator who has the group go on without it.
 
 use super::divided::{ChainState, Divided};
-use super::live::{Live, Record};
+use super::live::Live;
 use super::offset::{Position, SliceId};
 use super::step::{Refusal, Step};
 use crate::ids::Offset;
-
-/// An id that no member has.
-const NOBODY: &str = "";
 
 impl Divided {
     /// The first record that each member has in hand, as far as its commits tell: the chain, and where the record is.
@@ -77,22 +74,6 @@ impl Step<'_> {
             ..at
         };
         self.advance(name, behind, None);
-        Ok(())
-    }
-
-    /// The same for a record whose slot nobody holds, and goes on at that very record. It is done as a member would do it, by one
-    /// that is none; if a crash comes between, the recovery ends that one's chain as it ends any without a member.
-    ///
-    /// # Errors
-    /// [`Refusal::NotThere`] if the slot is held or goes on elsewhere, [`Refusal::NoId`].
-    pub fn skip_loose(&mut self, record: Record) -> Result<(), Refusal> {
-        if self.divided()?.grantable(self.live).from_of(record.slot) != Some(record.offset) {
-            return Err(Refusal::NotThere);
-        }
-        let slice = self.grant(NOBODY, 0, &[record.slot].into_iter().collect())?;
-        let offset = record.offset + 1;
-        self.advance(slice, Position { slice, offset }, None);
-        self.dead(NOBODY);
         Ok(())
     }
 }

@@ -56,12 +56,14 @@ impl Hooks for Elastic {
             } => {
                 self.delivery.member_removed(
                     group,
-                    &mut self.ownership,
+                    &self.ownership,
                     member_id,
                     held,
                     session_expired,
                     due_ms,
                 );
+                self.failing
+                    .hold_slow_records(group, &mut self.delivery, &mut self.ownership);
                 self.ownership
                     .member_removed(group, member_id, held, session_expired);
                 self.steering.member_removed(group, member_id, held);
@@ -190,6 +192,7 @@ impl Hooks for Elastic {
                 advanced_ms: signs.advanced_ms,
                 delivered_to: signs.delivered_to,
                 is_waiting: signs.waits_at.is_some(),
+                is_stalled: self.failing.is_stalled(group.id, member_id, tp, now_ms),
             }
         };
         self.delivery

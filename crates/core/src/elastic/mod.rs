@@ -16,6 +16,7 @@
 //! | `control` | the planning schedule and cooldowns | when to plan, what the policies see, the limits, admin requests |
 //! | `layout` | whether the keepers fall behind | the even moves for a deferral and for tenants |
 //! | `deferral` | the switchover at either end of `group defer` | which records are new, and which the backlog |
+//! | `failing` | where members keep going back, and the keys that fail | which keys are set aside, their turns, and who retries them |
 //! | `tenants` | which slots are loud, or catch up after a brake | when the layout keeps those from the keepers |
 //! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //! | `held_back` | nothing | why a member gets no more records, and whether only that slows it |
@@ -43,6 +44,7 @@ pub(crate) mod delivery;
 pub(crate) mod drill;
 pub(crate) mod enabled;
 mod estimator;
+pub(crate) mod failing;
 mod gain;
 pub(crate) mod gate;
 pub(crate) mod held_back;
@@ -89,6 +91,7 @@ pub(crate) struct Elastic {
     pub(crate) control: Control,
     pub(crate) trends: layout::Trends,
     pub(crate) deferrals: deferral::Deferrals,
+    pub(crate) failing: failing::Failing,
     pub(crate) tenants: tenants::Tenants,
     pub(crate) dead_letters: dead_letters::DeadLetters,
     pub(crate) drills: drill::Drills,
@@ -106,6 +109,7 @@ impl Elastic {
         self.control.forget_group(group);
         self.trends.forget_group(group);
         self.deferrals.forget_group(group);
+        self.failing.forget_group(group);
         self.tenants.forget_group(group);
     }
 

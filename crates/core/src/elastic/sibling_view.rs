@@ -214,7 +214,6 @@ fn add_split(sum: &mut DividedView, other: DividedView) -> bool {
             );
             part.remaining = part.remaining.saturating_add(before.remaining);
         }
-        part.set_aside = None;
         by_receiver.insert(part.promised.clone(), part);
     }
     sum.loose = by_receiver.into_values().collect();
@@ -242,7 +241,7 @@ fn add_slice(sum: &mut ShareView, other: ShareView) {
     sum.returned_ms = sum.returned_ms.max(other.returned_ms);
     sum.is_leaving |= other.is_leaving;
     sum.holds_suspect |= other.holds_suspect;
-    sum.stuck = sum.stuck.take().or(other.stuck);
+    sum.is_stuck |= other.is_stuck;
 }
 
 /// Adds two counts, each given with its number of remaining records. A part without records needs no count.

@@ -1,6 +1,6 @@
 //! An operator's request to skip a record that no member can process. `ownership::skipped` carries it out.
 
-use crate::cursor::{Cursor, Plain, Record};
+use crate::cursor::{Cursor, Plain};
 use crate::elastic::Elastic;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -116,23 +116,11 @@ impl Elastic {
             group.store_past_skipped(tp, committed.clone());
         }
         group.set_skipped(tp, skipped);
-        match unsplit {
-            Some(committed) => group.store_past_skipped(tp, committed),
-            None => self.free_slot_set_aside(group, tp, offset),
+        if let Some(committed) = unsplit {
+            group.store_past_skipped(tp, committed);
         }
         self.control.plan_soon(group);
         Ok(self.ownership.apply_skip(group, tp, offset))
-    }
-
-    /// Lets the slot of a slow record go on after it, without waiting for a member of its own.
-    fn free_slot_set_aside(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, offset: Offset) {
-        let searches = self.delivery.searches(group.view(), &self.ownership, tp);
-        let set_aside = searches.map(|searches| searches.set_aside(group.now().mono_ms));
-        let mut set_aside = set_aside.into_iter().flatten();
-        if let Some((slot, _)) = set_aside.find(|(_, aside)| aside.record.offset == offset) {
-            self.ownership
-                .edit_cursor(group, tp, |edit| edit.skip_loose(Record { offset, slot }).is_ok());
-        }
     }
 }
 

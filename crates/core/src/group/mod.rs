@@ -119,6 +119,7 @@ pub mod elastic {
         SliceFetch, SliceRead, SliceRecall, SplitRevision, TopicMessages,
     };
     pub use crate::elastic::drill::{DrillAction, DrillReport, DrilledMember};
+    pub use crate::elastic::failing::{Delivered, FailingKey, FailingKeyState};
     pub use crate::elastic::held_back::FetchLimit;
     pub use crate::elastic::ownership::SliceIdShortage;
     pub use crate::elastic::skip::NotSkipped;

@@ -130,6 +130,8 @@ pub trait Topics {
     fn quiet_wait_ms(&self, _group: &str, _topic: TopicId) -> u64 {
         u64::MAX
     }
+    /// Returns `elastic.failing.key.ms` of a topic in a group; `None` if no key is set aside.
+    fn failing_key_ms(&self, group: &str, topic: TopicId) -> Option<u64>;
     /// Returns `elastic.removed.wait.ms` of a topic in a group. `None` stands for a multiple of the member's poll interval.
     fn removed_wait_ms(&self, _group: &str, _topic: TopicId) -> Option<u64> {
         None

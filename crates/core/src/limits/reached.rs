@@ -107,6 +107,7 @@ counters! {
     SHARE_WAITING_KEYS_MAX: "Each further waiting key holds up one in 4,096 of the others.";
     DEAD_LETTER_SEARCHES_MAX: "The search with the fewest failures ends; no record is skipped.";
     DEAD_LETTERS_IN_A_ROW_MAX: "Further records are delivered again until a member commits one.";
+    FAILING_KEYS_MAX: "A further one stops its partition or slice, as on Kafka.";
     SLOW_SEARCHES_MAX: "The oldest search ends; no record is skipped.";
     CONNECTIONS_KNOWN_MAX, CONNECTION_MEMBERS_MAX: "The oldest is evicted, until the member's next request shows it again.";
     FETCHES_WATCHED_MAX: "Seeks and pauses in further partitions are seen only in commits.";

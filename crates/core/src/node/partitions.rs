@@ -259,6 +259,12 @@ impl Topics for Partitions<'_> {
             .quiet_wait_ms()
     }
 
+    fn failing_key_ms(&self, group: &str, topic: TopicId) -> Option<u64> {
+        let own = self.own_keys(group, topic);
+        own.unwrap_or_else(|| ElasticKeys::new(&NONE, &NONE, self.layers))
+            .failing_key_ms()
+    }
+
     fn removed_wait_ms(&self, group: &str, topic: TopicId) -> Option<u64> {
         let own = self.own_keys(group, topic);
         own.unwrap_or_else(|| ElasticKeys::new(&NONE, &NONE, self.layers))

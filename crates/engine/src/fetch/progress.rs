@@ -164,7 +164,7 @@ impl Progress {
                 return self.reserve(engine, group_now, at.caller, reads, verdict);
             }
             State::Reporting(reads) => {
-                engine.note_watched(at.caller, &self.watched);
+                engine.note_watched(group_now, at.caller, &self.watched);
                 engine.note_long_responses(at.caller, &self.long_responses);
                 return (Step::Respond(reads, Lsn(0)), None);
             }
@@ -299,9 +299,9 @@ impl Progress {
         }
         match engine.reserve(now, &self.look, &reads) {
             Some(outcome) => {
-                engine.note_watched(caller, &self.watched);
+                engine.note_watched(now, caller, &self.watched);
                 engine.note_long_responses(caller, &self.long_responses);
-                engine.note_portions(caller, &self.look, &reads);
+                engine.note_portions(now, caller, &self.look, &reads);
                 (self.respond(reads, verdict, outcome.after), Some(outcome))
             }
             None if self.fault == Some(Fault::ReadUnchecked) => (Step::Respond(reads, Lsn(0)), None),

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
+use anabranch_core::ordering::SlotScheme;
 use anabranch_core::share::{Letter, Letters, LogView, REDRIVE_GROUP_HEADER};
 use anabranch_wire::batch::{BatchBuilder, DecompressLimits, HeaderField, Record, records};
 use base64::Engine as _;
@@ -43,6 +44,13 @@ pub(crate) fn redriven_for(batches: &[Bytes]) -> Option<String> {
         let mut headers = first?.record.headers.flatten();
         let mark = headers.find(|header| header.key == REDRIVE_GROUP_HEADER.as_bytes())?;
         String::from_utf8(mark.value?.to_vec()).ok()
+    })
+}
+
+/// Returns the value that a scheme takes for the key of the first record in some batches.
+pub(crate) fn first_key(batches: &[Bytes], scheme: &SlotScheme) -> Option<Vec<u8>> {
+    with_first(batches, |first| {
+        Some(scheme.value_of(&first?.record)?.into_owned())
     })
 }
 

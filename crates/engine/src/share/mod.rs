@@ -10,7 +10,7 @@ use anabranch_core::share::Shares;
 
 pub use fetch::{Limits, PartitionResult, Response, ShareFetch, Step};
 pub use job::{Done, Job};
-pub(crate) use letters::redriven_for;
+pub(crate) use letters::{first_key, redriven_for};
 pub use letters::{key_at, letter_batch};
 
 use crate::journal::Appender;

@@ -2,7 +2,7 @@
 //! any; and sees what has happened.
 
 use anabranch_core::cursor::{Cursor, CursorChange, Edit, SliceIdsChange};
-use anabranch_core::elastic::{Cause, Decision, Kind, Outcome, Why, WhyNot};
+use anabranch_core::elastic::{Cause, Decision, Kind, Outcome, WhyNot};
 use anabranch_core::group::GroupChange;
 use anabranch_core::node::Node;
 
@@ -414,11 +414,8 @@ impl Watch<'_> {
     }
 
     fn decided(&mut self, decision: &Decision) -> Verdict {
-        let is_slow = decision.change.why == Why::SlowRecord;
         self.sights.extend(match decision.change.kind {
             _ if decision.cause.is_for_keepers() => Some(Sight::MovedForKeepers),
-            Kind::Isolate if is_slow => Some(Sight::SlowRecordIsolated),
-            Kind::Merge if is_slow => Some(Sight::SlowRecordRetried),
             // Whole partitions are placed by the assignor.
             Kind::Balance => None,
             Kind::Split => Some(Sight::Split),

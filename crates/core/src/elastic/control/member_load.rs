@@ -67,7 +67,7 @@ impl Load {
                         for (id, slice) in &split.shares {
                             let load = loads.entry(id.clone()).or_default();
                             load.holdings += usize::from(!slice.slots.is_empty() || slice.remaining > 0);
-                            load.is_stuck |= slice.stuck.is_some();
+                            load.is_stuck |= slice.is_stuck;
                             load.work.delivered = load.work.delivered.saturating_add(slice.handed_out);
                             load.undelivered = load.undelivered.saturating_add(slice.undelivered);
                             let share = share_of_arrivals(slice, group.split_cursor(tp));

@@ -49,7 +49,7 @@ impl Policy {
             }
             (Self::Tenants, Defer | BrakePart) => None,
             (Self::Tenants, Move | Drill) => {
-                Some("the group keeps loud keys apart; wait until they have caught up")
+                Some("the group keeps loud or failing keys apart; wait until they have caught up")
             }
         }
     }

@@ -48,7 +48,7 @@ pub(super) fn slice_view(
         returned_ms: None,
         is_leaving: false,
         holds_suspect: false,
-        stuck: None,
+        is_stuck: false,
     }
 }
 

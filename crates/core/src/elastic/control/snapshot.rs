@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anabranch_wire::slot::Slot;
-
 use super::limits::{Findings, LimitSources};
 use super::member_load::Load;
 use super::slice_view::{estimate, mean_log_records, slice_view};
@@ -19,7 +17,7 @@ use crate::elastic::slot_schemes::slot_scheme;
 use crate::elastic::steering::{ReadPosition, Steering};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
-    PlainView, Progress, Reading, SetAside, SlotCounts, Snapshot, TopicView, Transit,
+    PlainView, Progress, Reading, SlotCounts, Snapshot, TopicView, Transit,
 };
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -392,7 +390,7 @@ impl Sources<'_> {
             slice.is_leaving = !slice.slots.is_empty() && slice.slots.is_subset(&granted);
             if let Some(searches) = &searches {
                 slice.holds_suspect = searches.holds_suspect(chain.chain);
-                slice.stuck = searches.stuck(now_ms, chain.chain);
+                slice.is_stuck = searches.is_stuck(now_ms, chain.chain);
             }
             view.shares.insert(chain.member.clone(), slice);
             for transit in &chain.transits {
@@ -411,14 +409,7 @@ impl Sources<'_> {
                 });
             }
         }
-        let set_aside = searches
-            .map(|searches| searches.set_aside(now_ms))
-            .unwrap_or_default();
-        view.loose = self.unowned(
-            tp,
-            positions.with_live(tp, |live| split.grantable(live)),
-            set_aside,
-        );
+        view.loose = self.unowned(tp, positions.with_live(tp, |live| split.grantable(live)));
         view
     }
 
@@ -439,15 +430,15 @@ impl Sources<'_> {
         each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
     }
 
-    /// Sorts the slots without an owner into parts: each pending grant, each slot that is set aside, and the rest.
-    fn unowned(&self, tp: TopicPartition, mut left: Pieces, set_aside: Vec<(Slot, SetAside)>) -> Vec<Loose> {
-        left.remove(&self.group.suspended_slots(tp));
+    /// Sorts the slots without an owner into parts: each pending grant, and the rest.
+    fn unowned(&self, tp: TopicPartition, mut left: Pieces) -> Vec<Loose> {
+        left.remove(&self.ownership.held_slots(self.group, tp));
         let end = self.end_of_slices(tp);
         let times = self.control.splits.get(self.group.id, tp);
         let since_ms = times.and_then(|times| times.unowned_since_ms).unwrap_or(0);
         let scheme = slot_scheme(self.group, self.topics, tp);
         let mut parts = Vec::new();
-        let mut take = |slots: &SlotSet, receiver: Option<&String>, set_aside| {
+        let mut take = |slots: &SlotSet, receiver: Option<&String>| {
             let pieces = left.restricted(slots);
             left.remove(slots);
             if pieces.is_empty() {
@@ -460,16 +451,12 @@ impl Sources<'_> {
                 since_ms,
                 remaining: estimate(&scheme, &pieces, end, counts.as_ref()),
                 counts,
-                set_aside,
             });
         };
         for (member_id, slots) in self.ownership.grants().of_partition(self.group.id, tp) {
-            take(slots, Some(member_id), None);
+            take(slots, Some(member_id));
         }
-        for (slot, aside) in set_aside {
-            take(&[slot].into_iter().collect(), None, Some(aside));
-        }
-        take(&SlotSet::all(), None, None);
+        take(&SlotSet::all(), None);
         parts
     }
 }

@@ -283,10 +283,7 @@ impl Elastic {
             is_among_failures,
             is_for_letter: true,
         };
-        let Some(search) = self
-            .delivery
-            .member_left(now_ms, group.id, &mut self.ownership, &departure)
-        else {
+        let Some(search) = self.delivery.suspects.member_left(now_ms, group.id, &departure) else {
             return;
         };
         let warning = watch.conclude(search, group.topics());

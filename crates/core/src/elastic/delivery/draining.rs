@@ -339,6 +339,8 @@ pub(in crate::elastic) struct FetchProgress {
     /// In an unsplit partition: the end of what it was delivered, and whether its latest Fetch got no records.
     pub(in crate::elastic) delivered_to: Option<Offset>,
     pub(in crate::elastic) is_waiting: bool,
+    /// Whether it keeps going back to a record that fails, and so has none to commit.
+    pub(in crate::elastic) is_stalled: bool,
     /// When it last committed a higher offset, in monotonic milliseconds.
     pub(in crate::elastic) advanced_ms: Option<u64>,
 }
@@ -377,7 +379,9 @@ impl Delivery {
         if is_late && !wait.is_extended(advanced_ms, now_ms) {
             return false;
         }
-        let mut busy = drained.into_iter().filter(|(tp, _)| !wait.has_idled(*tp, now_ms));
+        let mut busy = drained
+            .into_iter()
+            .filter(|(tp, it)| !it.is_stalled && !wait.has_idled(*tp, now_ms));
         busy.any(|(tp, progress)| {
             if group.is_split(tp) {
                 let chain = group.held_chain(tp, member_id);

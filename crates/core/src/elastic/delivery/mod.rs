@@ -80,7 +80,7 @@ use crate::group::state::Current;
 use crate::ids::Offset;
 use flow_control::FlowControl;
 use last_offset_commits::LastOffsetCommits;
-use search::{Departure, Search, Suspects};
+use search::Suspects;
 
 /// The volatile state of delivery in all groups.
 #[derive(Debug, Default)]
@@ -256,7 +256,7 @@ impl Delivery {
     pub(super) fn member_removed(
         &mut self,
         group: &GroupEdit<'_, '_>,
-        ownership: &mut Ownership,
+        ownership: &Ownership,
         member_id: &str,
         held: &Current,
         session_expired: bool,
@@ -269,7 +269,7 @@ impl Delivery {
                 if let Some(departure) =
                     self.departure(view, ownership, due_ms, tp, member_id, session_expired)
                 {
-                    self.member_left(now_ms, view.id, ownership, &departure);
+                    self.suspects.member_left(now_ms, view.id, &departure);
                 }
             }
         }
@@ -277,22 +277,6 @@ impl Delivery {
         self.batches.forget_member(view.id, member_id);
         self.gaps.forget_member(view.id, member_id);
         self.last_offsets.forget_member(view.id, member_id);
-    }
-
-    /// Notes a departure with uncommitted records. Returns the search that it begins or continues.
-    pub(super) fn member_left(
-        &mut self,
-        now_ms: u64,
-        group: &str,
-        ownership: &mut Ownership,
-        departure: &Departure,
-    ) -> Option<&mut Search> {
-        let search = self.suspects.member_left(now_ms, group, departure)?;
-        if let Some((tp, record)) = search.set_aside() {
-            // The member that was to get its slot has other work.
-            ownership.set_aside(group, tp, &[record.slot].into_iter().collect());
-        }
-        Some(search)
     }
 
     /// Updates what the cursors know of processed and deleted records, widens the windows of members that do not

@@ -14,7 +14,7 @@
 //! One departure is most likely a deployment, and one expired session a dead machine. A member that has committed since it
 //! got the suspects was getting its work done. Once a member has failed at a portion, the group loses that benefit of the doubt.
 //!
-//! A search ends in one of two ways: `slow_records` leaves the record's slot alone with one member, and `dead_letters` skips
+//! A search ends in one of two ways: `failing` sets the record's key aside, and `dead_letters` skips
 //! the record. A wrong suspicion costs a bounded amount of time, and has no effect on order or loss.
 
 use std::collections::BTreeMap;
@@ -63,8 +63,8 @@ pub(in crate::elastic) struct Search {
     pub(super) is_confirmed: bool,
     /// Whether a slice is not split while its member has a portion.
     pub(super) delays_splits: bool,
-    /// Whether their one slot waits for a member that has no other.
-    pub(super) is_set_aside: bool,
+    /// Whether they are of one slot, which has yet to be reported.
+    has_result: bool,
     /// When the last member left.
     pub(super) gone_ms: u64,
     /// Whether a commit has cleared some of the suspects since.
@@ -127,9 +127,10 @@ impl Search {
         self.suspects.get(&tp).map_or(&[], |span| &span.records)
     }
 
-    /// Returns the first suspect if its slot is set aside.
-    pub(in crate::elastic) fn set_aside(&self) -> Option<(TopicPartition, Record)> {
-        let (tp, span) = self.suspects.first_key_value().filter(|_| self.is_set_aside)?;
+    /// Returns the first suspect once, if all are of one slot.
+    pub(super) fn take_result(&mut self) -> Option<(TopicPartition, Record)> {
+        let has_result = std::mem::take(&mut self.has_result);
+        let (tp, span) = self.suspects.first_key_value().filter(|_| has_result)?;
         Some((*tp, *span.records.first()?))
     }
 
@@ -242,7 +243,7 @@ impl Suspects {
         let is_alone = span::count(held) == 1 && held.values().all(|span| span.records.len() == 1);
         let is_failure = stage != Stage::Starved;
         searches.push(Search {
-            is_set_aside: former.is_some_and(Search::is_live) && is_one_slot(&suspects),
+            has_result: former.is_some_and(Search::is_live) && is_one_slot(&suspects),
             suspects,
             stage,
             failures: former.map_or(1, |former| former.failures.saturating_add(i16::from(is_failure))),

@@ -1,10 +1,8 @@
-//! Slow records in split partitions: the portions of their [search](super::search), and what the planner learns from it.
+//! Slow records in split partitions: the portions of their [search](super::search), and their results.
 //!
 //! A portion is one record for a member that commits after each record. For one that commits by a timer, it is as many as
 //! get it through all suspects within [`SLOW_SEARCH_MS`]. A group with a dead-letter topic gets its portions from
 //! `dead_letters`, which also covers unsplit partitions.
-
-use anabranch_wire::slot::Slot;
 
 use super::Delivery;
 use super::search::{Departure, Search, Stage, Suspects};
@@ -12,7 +10,6 @@ use super::span::Span;
 use crate::cursor::{ChainState, Divided, Live, ReadPlan, Record, SliceId};
 use crate::elastic::estimator::{Estimators, Pace};
 use crate::elastic::ownership::Ownership;
-use crate::elastic::{SetAside, SlowRecord, Stuck};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::Offset;
 use crate::limits::{SLOW_SEARCH_MS, SLOW_SUSPECTS_MAX, SLOW_SUSPECTS_MIN};
@@ -167,7 +164,29 @@ pub(in crate::elastic) struct Searches<'a> {
     estimators: &'a Estimators,
 }
 
+/// The first of some records of one slot, at one of which members keep leaving.
+pub(in crate::elastic) struct SlowRecord {
+    pub(in crate::elastic) partition: TopicPartition,
+    pub(in crate::elastic) record: Record,
+    /// About for how many milliseconds the last member had stalled.
+    pub(in crate::elastic) patience_ms: u64,
+}
+
 impl Delivery {
+    /// Returns the results of the searches that a departure has brought down to one slot since the last call.
+    pub(in crate::elastic) fn take_slow_records(&mut self, group: &str) -> Vec<SlowRecord> {
+        let searches = self.suspects.of_mut(group).iter_mut();
+        let found = searches.filter_map(|search| {
+            let (partition, record) = search.take_result()?;
+            Some(SlowRecord {
+                partition,
+                record,
+                patience_ms: search.patience_ms(),
+            })
+        });
+        found.collect()
+    }
+
     /// Returns the searches of a partition, or `None` if no record of its group is suspect.
     pub(in crate::elastic) fn searches<'a>(
         &'a self,
@@ -235,19 +254,12 @@ impl Searches<'_> {
             .filter(move |record| self.split.is_in_hand(self.live, chain, record.offset))
     }
 
-    /// Returns the slow record at which the member of a chain is stalled. One that has outlasted the member before it by far
+    /// Returns whether the member of a chain is stalled at a slow record. One that has outlasted the member before it by far
     /// is not going the same way, and is no longer taken for stuck.
-    pub(in crate::elastic) fn stuck(&self, now_ms: u64, chain: SliceId) -> Option<Stuck> {
-        let stalled_ms = stalled_ms(self.estimators, now_ms, self.group, self.split, chain)?;
-        let mut held = self.held(chain, |search| {
-            search.is_confirmed && stalled_ms < 2 * search.patience_ms()
-        });
-        Some(Stuck {
-            record: SlowRecord {
-                offset: held.next()?.offset,
-                suspects: 1 + held.count() as u64,
-            },
-            not_in_work: self.split.not_in_work(self.live, chain),
+    pub(in crate::elastic) fn is_stuck(&self, now_ms: u64, chain: SliceId) -> bool {
+        stalled_ms(self.estimators, now_ms, self.group, self.split, chain).is_some_and(|stalled_ms| {
+            let concerns = |search: &Search| search.is_confirmed && stalled_ms < 2 * search.patience_ms();
+            self.held(chain, concerns).next().is_some()
         })
     }
 
@@ -255,24 +267,6 @@ impl Searches<'_> {
     pub(in crate::elastic) fn holds_suspect(&self, chain: SliceId) -> bool {
         let mut held = self.held(chain, |search| search.has_begun() && search.delays_splits);
         held.next().is_some()
-    }
-
-    /// Returns the slots that have no owner and contain an unprocessed slow record.
-    pub(in crate::elastic) fn set_aside(&self, now_ms: u64) -> Vec<(Slot, SetAside)> {
-        let unowned = self.split.grantable(self.live);
-        let waiting = |search: &Search| {
-            let (_, Record { offset, slot }) = search.set_aside().filter(|(tp, _)| *tp == self.tp)?;
-            unowned.from_of(slot).filter(|from| *from <= offset)?;
-            let suspects = search.records(self.tp).len() as u64;
-            let aside = SetAside {
-                record: SlowRecord { offset, suspects },
-                wait_left_ms: search
-                    .patience_ms()
-                    .saturating_sub(now_ms.saturating_sub(search.gone_ms)),
-            };
-            Some((slot, aside))
-        };
-        self.all.iter().filter_map(waiting).collect()
     }
 }
 

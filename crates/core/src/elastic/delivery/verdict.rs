@@ -47,7 +47,7 @@ pub enum Limiter {
     Position,
     /// The member's commits have to catch up before it revokes.
     Draining,
-    /// A group with a dead-letter topic searches for a failing record.
+    /// The broker searches for a record that a member goes back to, or that is to become a dead letter.
     FailingRecord,
     /// The member is to get through the response soon.
     SlowStart,
@@ -226,6 +226,12 @@ impl FetchVerdict {
             self.limiter = Some(limiter);
         }
         self.records_max = Some(records.min(self.records_max.unwrap_or(records)));
+        self.is_counted = true;
+    }
+
+    /// Has the records of a slice reported, without a further limit.
+    pub(crate) fn count_all(&mut self) {
+        self.records_max = Some(self.room());
         self.is_counted = true;
     }
 

@@ -16,7 +16,7 @@ mod trends;
 pub(crate) use partitions::{Lags, boundaries, stored_keepers};
 pub(super) use partitions::{deferral_of, partitions_of, topics_read};
 pub(super) use problem::Extent;
-pub(crate) use problem::KeySides;
+pub(crate) use problem::{KeySides, Retriers};
 pub(crate) use sources::{Goal, Sources};
 pub(super) use sources::{holders, stays};
 pub(crate) use trends::{Trends, WINDOW_MS};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::MIN_LAG_DEFAULT;
 use super::partitions::{Lags, deferral_of, partitions_of, topics_read};
-use super::problem::{Holders, KeySides, Partition, Problem, Reader, Readiness};
+use super::problem::{Holders, KeySides, Partition, Problem, Reader, Readiness, Retriers};
 use crate::cursor::{ChainState, Divided, Fault};
 use crate::elastic::clients::{Admission, Clients};
 use crate::elastic::gate::{Authority, Occupancy};
@@ -56,15 +56,21 @@ struct KeyGoal {
     sides: BTreeMap<TopicPartition, KeySides>,
     /// The records from the keepers' slowest slots on.
     lag: u64,
+    retriers: Retriers,
 }
 
 impl Goal {
     /// Returns the goal of keeping these slots from the keepers, whose own have this lag. With 0 keepers the layout
     /// chooses their number.
-    pub(crate) fn of_keys(sides: BTreeMap<TopicPartition, KeySides>, keepers: u16, lag: u64) -> Self {
+    pub(crate) fn of_keys(
+        sides: BTreeMap<TopicPartition, KeySides>,
+        retriers: Retriers,
+        keepers: u16,
+        lag: u64,
+    ) -> Self {
         let partitions = Vec::from_iter(sides.keys().copied());
         Self {
-            keys: Some(KeyGoal { sides, lag }),
+            keys: Some(KeyGoal { sides, lag, retriers }),
             ..Self::during(&partitions, keepers)
         }
     }
@@ -77,8 +83,8 @@ impl Goal {
     /// Returns the slots of the keys that are for the other members, in the partitions that have some.
     pub(crate) fn later_slots(&self) -> BTreeMap<TopicPartition, SlotSet> {
         let all = self.keys.iter().flat_map(|keys| &keys.sides);
-        let with_later = all.filter(|(_, sides)| !sides.later.is_empty());
-        with_later.map(|(tp, sides)| (*tp, sides.later.clone())).collect()
+        let each = all.map(|(tp, sides)| (*tp, sides.later.union(&sides.failing)));
+        each.filter(|(_, slots)| !slots.is_empty()).collect()
     }
 
     /// Returns the cause of the moves towards this goal.
@@ -189,6 +195,7 @@ impl<'a> Sources<'a> {
             deferred_topics,
             keepers: keepers.into(),
             needs_help: false,
+            retriers: Retriers::default(),
         }
     }
 
@@ -277,6 +284,17 @@ impl<'a> Sources<'a> {
     pub(in crate::elastic) fn problem(&self, goal: &Goal, authority: Authority) -> Problem<'a> {
         let mut problem = self.readers(goal.topics(), goal.keepers, authority);
         problem.needs_help = goal.needs_help;
+        if let Some(keys) = &goal.keys {
+            problem.retriers = keys.retriers.clone();
+            // A retrier is stalled by design, and still polls.
+            let retriers = problem
+                .readers
+                .iter_mut()
+                .filter(|(id, _)| keys.retriers.members.contains(*id));
+            for (_, reader) in retriers.filter(|(_, reader)| reader.readiness == Readiness::Slow) {
+                reader.readiness = Readiness::Ready;
+            }
+        }
         let around = self.topics_around(goal.deferred.iter().copied());
         let group = self.group;
         let letters = self.topics.dead_letter_topic(group.id);
@@ -363,6 +381,7 @@ impl<'a> Sources<'a> {
             sides.later.insert_all(&own.later);
             sides.behind.insert_all(&own.behind);
             sides.limited.insert_all(&own.limited);
+            sides.failing.insert_all(&own.failing);
             sides.held.insert_all(&own.held);
             sides.is_first_behind |= own.is_first_behind;
         }
@@ -397,7 +416,7 @@ impl<'a> Sources<'a> {
             // Each side needs a member, however many partitions there are.
             partition.width = partition
                 .width
-                .max(sides.later.len() + 1)
+                .max(sides.later.len() + 1 + usize::from(!sides.failing.is_empty()))
                 .min(self.members_max(tp));
         }
         for slots in partition.holders.values_mut() {

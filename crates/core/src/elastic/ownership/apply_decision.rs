@@ -139,9 +139,6 @@ impl Ownership {
         for one in moves {
             if matches!(one.how, How::Release | How::Grant | How::Divide | How::Regrant) {
                 self.grants.add(group.id, tp, &one.to, &one.slots);
-                if let Some(split) = self.splits.get_mut(group.id, tp) {
-                    split.set_aside = split.set_aside.difference(&one.slots);
-                }
                 // An owner that was dropped from the list has yet to revoke the slice that it had.
                 let view = group.view();
                 let has_slice = view.is_split(tp) && view.is_owner(tp, &one.to);

@@ -161,9 +161,6 @@ impl Ownership {
         tp: TopicPartition,
         rename: impl Fn(&SlotSet) -> SlotSet,
     ) {
-        if let Some(split) = self.splits.get_mut(group, tp) {
-            split.set_aside = rename(&split.set_aside);
-        }
         if let Some(records) = self.last_records.get_mut(group, tp) {
             for slots in records.by_member.values_mut() {
                 *slots = rename(slots);

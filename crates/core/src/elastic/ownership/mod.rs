@@ -31,6 +31,7 @@
 mod apply_decision;
 mod boundaries;
 mod expired_ids;
+mod failing_keys;
 mod handovers;
 mod id_exhaustion;
 mod id_floors;
@@ -58,6 +59,8 @@ mod unsplit;
 
 use std::collections::BTreeMap;
 
+pub(super) use failing_keys::slots_of;
+pub(crate) use failing_keys::{KeysAside, Subject};
 pub use id_shortage::SliceIdShortage;
 pub use lags::{LagCount, LagCounts};
 pub(crate) use lags::{Side, fraction_of};
@@ -72,7 +75,6 @@ use super::partition_map::PartitionMap;
 use super::{Change, CommitEvidence};
 use crate::cursor::{self, Divided, EarlyIds, Evidence, Fault, Live, Planted, SliceId};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
-use crate::slots::SlotSet;
 use handovers::Handovers;
 use id_floors::IdFloors;
 use placements::Placements;
@@ -95,6 +97,8 @@ pub(crate) struct Ownership {
     losses: losses::Losses,
     pub(crate) lag_counts: LagCounts,
     layouts: BTreeMap<String, layouts::Layout>,
+    /// The failing keys, by group and partition. No group is listed without one.
+    aside: BTreeMap<String, BTreeMap<TopicPartition, KeysAside>>,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
 }
@@ -114,8 +118,6 @@ struct Split {
     was_revoked: bool,
     /// Whether one member is to have all slots until it shows whether it reads its slice or the log.
     awaits_reader: bool,
-    /// The slots of slow records that no decision has given to a member yet.
-    set_aside: SlotSet,
     /// The holders with a pending grant that showed no sign of consuming in the latest planning round.
     silent_receivers: Vec<String>,
     /// The chains whose members have left and may still commit, and until when, in monotonic milliseconds.
@@ -153,14 +155,14 @@ impl Ownership {
         &mut self.siblings
     }
 
-    /// Cancels the pending grants of a slow record's slot, which waits for a decision of its own.
-    pub(super) fn set_aside(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
-        self.split_mut(group, tp).set_aside.insert_all(slots);
-        self.grants.cancel(group, tp, slots);
-    }
-
     #[cfg(test)]
-    pub(super) fn add_grant(&mut self, group: &str, tp: TopicPartition, member_id: &str, slots: &SlotSet) {
+    pub(super) fn add_grant(
+        &mut self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        slots: &crate::slots::SlotSet,
+    ) {
         self.grants.add(group, tp, member_id, slots);
     }
 
@@ -325,6 +327,7 @@ impl Ownership {
         self.forget_shortages(group);
         self.losses.remove(group);
         self.layouts.remove(group);
+        self.forget_keys_aside(group);
     }
 
     /// Returns the volatile state of a cursor that is split or about to be.

@@ -298,11 +298,7 @@ impl Ownership {
         member_id: &str,
         epoch: i32,
     ) {
-        // The last member that works gets the slot of a slow record only if that was decided.
-        let pending = self.grants.of_member(group.id, tp, member_id);
-        let split = self.splits.get(group.id, tp).filter(|_| !pending.is_empty());
-        let withheld = split.map(|split| split.set_aside.difference(&pending));
-        let slots = SlotSet::all().difference(&withheld.unwrap_or_default());
+        let slots = SlotSet::all();
         self.grants.cancel_partition(group.id, tp);
         // A split that has to end is withheld instead, from the next epoch on.
         if group.view().brakes().suspends_keys() && (group.view().is_split(tp) || self.divide(group, tp)) {
@@ -352,7 +348,7 @@ impl Ownership {
     ) -> Option<Refusal> {
         let mut slots = slots.clone();
         if !self.is_planted(Fault::HeldSlotGranted) {
-            slots.remove_all(&group.view().suspended_slots(tp));
+            slots.remove_all(&self.held_slots(group.view(), tp));
         }
         let slots = &self.in_key_order(group.view(), tp, member_id, slots);
         let floor = self

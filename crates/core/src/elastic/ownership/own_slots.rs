@@ -1,4 +1,4 @@
-//! Gives each key with a brake an own slot in every split partition, and takes it back afterwards.
+//! Gives an own slot to each key that has a brake or fails, in its split partitions, and takes it back afterwards.
 //!
 //! No record changes its member or its position by that, so nobody revokes. A key gives its slot back once the slot is at the
 //! same position as the one that it will share. Siblings give a key the same slot, and give it back together.
@@ -13,7 +13,7 @@ use anabranch_wire::slot::Slot;
 use super::{Ownership, start_at};
 use crate::cursor::{Divided, Fault};
 use crate::data_format::OWN_SLOTS;
-use crate::elastic::slot_schemes::{declared_scheme, slot_scheme};
+use crate::elastic::slot_schemes::declared_scheme;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::ids::Offset;
 use crate::ordering::{Refill, SlotScheme, own_slots_near};
@@ -35,10 +35,10 @@ pub(super) fn have_same_own_slots(group: GroupView<'_>, siblings: &[TopicPartiti
 }
 
 impl Ownership {
-    /// Makes the own slots of a group's splits follow its brakes, as far as that is possible now.
+    /// Makes the own slots of a group's splits follow its brakes and failing keys, as far as that is possible now.
     pub(crate) fn review_own_slots(&mut self, group: &mut GroupEdit<'_, '_>) {
         let view = group.view();
-        let has_keys = view.brakes().has_keys();
+        let has_keys = view.brakes().has_keys() || self.has_keys_aside(view.id);
         if group.topics().data_format() < OWN_SLOTS || view.passed().is_some() {
             return;
         }
@@ -49,7 +49,7 @@ impl Ownership {
             let view = group.view();
             let splits = siblings.iter().filter_map(|tp| view.split_cursor(*tp));
             let mut keys = BTreeSet::from_iter(splits.flat_map(own_slots).map(|(key, _)| key));
-            keys.extend(view.brakes().keys());
+            keys.extend(siblings.iter().flat_map(|tp| self.own_slot_keys(view, *tp)));
             for key in Vec::from_iter(keys.into_iter().map(<[u8]>::to_vec)) {
                 self.review_own_slot(group, &siblings, &key);
             }
@@ -98,7 +98,7 @@ impl Ownership {
         let siblings = self.split_siblings(view, tp);
         match siblings.first().and_then(|sibling| view.split_cursor(*sibling)) {
             Some(split) => declared.with_own_slots(own_slots(split)).unwrap_or(declared),
-            None => slot_scheme(view, group.topics(), tp),
+            None => self.slot_scheme(view, group.topics(), tp),
         }
     }
 
@@ -120,7 +120,10 @@ impl Ownership {
             let mut each = siblings.iter().zip(&present);
             each.all(|(tp, own)| *own == slot || self.may_set_own_slot(view, *tp, key, slot))
         };
-        let is_wanted = view.brakes().keys().any(|braked| braked == key);
+        let is_wanted = siblings
+            .iter()
+            .flat_map(|tp| self.own_slot_keys(view, *tp))
+            .any(|wanted| wanted == key);
         let slot = if !is_wanted && fits_all(None) {
             None
         } else {

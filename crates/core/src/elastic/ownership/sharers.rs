@@ -280,7 +280,7 @@ impl Ownership {
             let has_free_slots = !split
                 .grantable(live)
                 .slots()
-                .is_subset(&group.suspended_slots(tp));
+                .is_subset(&self.held_slots(group, tp));
             let held = split
                 .chains()
                 .filter(|(_, chain)| chain.state() == ChainState::Held);
@@ -328,7 +328,7 @@ impl Ownership {
         match group.cursor(tp) {
             Some(Cursor::Divided(split)) if !pending.is_empty() => {
                 let free = self.positions(group).with_live(tp, |live| split.grantable(live));
-                let free = free.slots().difference(&group.suspended_slots(tp));
+                let free = free.slots().difference(&self.held_slots(group, tp));
                 self.in_key_order(group, tp, member_id, pending.intersection(&free))
             }
             _ => pending,

@@ -100,7 +100,7 @@ impl Ownership {
         let mut rebalance = Rebalance::NotNeeded;
         for siblings in self.shared_siblings(group.view()) {
             let view = group.view();
-            if let Some(member_id) = whole_holder(view, &siblings) {
+            if let Some(member_id) = whole_holder(view, self, &siblings) {
                 let target = view.member(member_id).map(|state| &state.target);
                 let is_astray = |tp: &TopicPartition| {
                     let partitions = target.and_then(|target| target.get(&tp.0));
@@ -123,7 +123,7 @@ impl Ownership {
     /// Moves each sibling that is not shared to the member that has the shared ones whole.
     pub(super) fn assign_with_siblings(&self, group: GroupView<'_>, assignment: &mut Plan) {
         for siblings in self.shared_siblings(group) {
-            let Some(member_id) = whole_holder(group, &siblings) else {
+            let Some(member_id) = whole_holder(group, self, &siblings) else {
                 continue;
             };
             for tp in siblings.into_iter().filter(|tp| group.sharers(*tp).is_none()) {
@@ -189,7 +189,7 @@ impl Ownership {
             self.note_revocation(group.id, tp);
             self.grants.cancel_partition(group.id, tp);
             if view.is_split(tp) {
-                let has_all = holds_all_slots(view, tp, &receiver);
+                let has_all = holds_all_slots(view, self, tp, &receiver);
                 let must_revoke = view.is_owner(tp, &receiver) && !has_all;
                 if !has_all {
                     // All slots, so that those that become free meanwhile are granted to no other member.
@@ -211,14 +211,18 @@ impl Ownership {
 }
 
 /// Returns the only sharer of all shared siblings, if it has each of them whole or will get it whole.
-fn whole_holder<'a>(group: GroupView<'a>, siblings: &[TopicPartition]) -> Option<&'a String> {
+fn whole_holder<'a>(
+    group: GroupView<'a>,
+    ownership: &Ownership,
+    siblings: &[TopicPartition],
+) -> Option<&'a String> {
     let mut holder = None;
     for &tp in siblings {
         for (member_id, sharing) in group.sharers(tp).into_iter().flatten() {
             let keeps_slice =
                 *sharing == Sharing::Holds && group.is_split(tp) && group.is_owner(tp, member_id);
             if *holder.get_or_insert(member_id) != member_id
-                || (keeps_slice && !holds_all_slots(group, tp, member_id))
+                || (keeps_slice && !holds_all_slots(group, ownership, tp, member_id))
             {
                 return None;
             }
@@ -227,14 +231,14 @@ fn whole_holder<'a>(group: GroupView<'a>, siblings: &[TopicPartition]) -> Option
     holder
 }
 
-fn holds_all_slots(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+fn holds_all_slots(group: GroupView<'_>, ownership: &Ownership, tp: TopicPartition, member_id: &str) -> bool {
     let chain = group.held_chain(tp, member_id);
     chain.is_some_and(|(_, chain)| {
         chain
             .tail()
             .pieces
             .slots()
-            .union(&group.suspended_slots(tp))
+            .union(&ownership.held_slots(group, tp))
             .is_all()
     })
 }

@@ -30,7 +30,6 @@ pub(super) mod even;
 mod in_flight;
 mod keepers;
 mod merges;
-mod slow;
 mod standing;
 
 /// A partition, for the planner.

@@ -6,8 +6,8 @@
 use super::counts::Precision;
 use super::cut::{Hottest, Weights};
 use super::settings::{CommitEvidence, Handover, Mode};
-use super::snapshot::{MemberId, SlowRecord};
-use crate::ids::TopicId;
+use super::snapshot::MemberId;
+use crate::ids::{Offset, TopicId};
 use crate::slots::SlotSet;
 
 /// Most shares that one question about dividing names: those with the most records.
@@ -213,7 +213,16 @@ pub struct Receiver {
     pub slots: u32,
 }
 
-/// For [`Inputs::Slow`].
+/// A record that took members longer than their group waited for them, as far as it had been found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlowRecord {
+    /// The first that it may be.
+    pub offset: Offset,
+    /// How many it may be, that one included.
+    pub suspects: u64,
+}
+
+/// For [`Inputs::Slow`], which only stored decisions of older releases have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowInputs {
     /// The record.

@@ -361,9 +361,7 @@ impl Snapshot {
             remaining = remaining.saturating_add(slice.remaining);
         }
         let would_split = !settings.adaptive.split_records && remaining >= settings.split_min_remaining;
-        split.loose.iter().all(|loose| loose.set_aside.is_none())
-            && !would_split
-            && backlog_s * 1e3 < SPLIT_FIRST_WORK_MS as f64
+        !would_split && backlog_s * 1e3 < SPLIT_FIRST_WORK_MS as f64
     }
 
     fn holdings(&self) -> BTreeMap<String, Holdings> {

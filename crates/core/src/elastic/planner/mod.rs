@@ -15,7 +15,6 @@
 //! |---|---|---|---|
 //! | return | slots whose fence has not opened in time | They go back to their former owner | `merge.rs` |
 //! | grant | slots without an owner | They get one, whatever the thresholds, cooldowns and pauses | `grant.rs` |
-//! | isolate | a member that is stalled at a slow record | Its other slots go to other members | `slow.rs` |
 //! | relieve keepers | a keeper's slices of a backlog | They go to the helpers | `gather/keepers.rs` |
 //! | balance | whole partitions | They move where that saves a split | `balance.rs` |
 //! | split by time | a member that is behind | Members with time get parts, sized so that all finish together | `gather/capacity.rs` |
@@ -43,8 +42,8 @@
 //! # Why planning ends
 //!
 //! While no record arrives or is committed, each change evens out the members' loads, gives slots an owner,
-//! or lowers the number of slices. The exceptions do not repeat: an isolation leaves nothing to isolate, and
-//! after a return the next split of that slice is by revocation.
+//! or lowers the number of slices. A return is the exception, and does not repeat: the next split of that slice is by
+//! revocation.
 
 mod balance;
 mod cause;
@@ -87,7 +86,7 @@ pub(super) use gather::is_unresponsive;
 pub use inputs::{
     BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
-    NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
+    NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs, SlowRecord,
 };
 pub(super) use interruptions::{Interruption, Purpose};
 pub use keepers::KEEPER_BUSY_MAX;
@@ -106,8 +105,7 @@ pub use settings::{
 };
 pub use snapshot::{
     Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, Memory, PartitionView,
-    PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView,
-    Transit,
+    PlainView, Progress, Reading, ShareCounts, ShareView, Snapshot, TopicView, Transit,
 };
 pub use stored::StoredEntry;
 pub(super) use text::number;

@@ -51,7 +51,6 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     planning.give_back(snapshot);
     planning.give_away(snapshot);
     planning.merge_excess(snapshot);
-    planning.isolate(snapshot);
     for place in &snapshot.memory.roles.backlogs {
         planning.adopt(planning.gather.relieve_keepers(*place));
     }
@@ -131,8 +130,7 @@ impl<'a> Planning<'a> {
     fn give_away(&mut self, snapshot: &Snapshot) {
         for (topic, view, partition, divided) in self.decidable(snapshot) {
             for loose in &divided.loose {
-                let waits = loose.set_aside.is_some() && self.gather.isolates(topic, view);
-                if waits || self.gather.is_promised((topic, partition), loose) {
+                if self.gather.is_promised((topic, partition), loose) {
                     continue;
                 }
                 let offer = self.gather.grant(topic, view, partition, divided, loose);
@@ -152,32 +150,6 @@ impl<'a> Planning<'a> {
         for (topic, view, partition, split) in self.decidable(snapshot) {
             if !self.gather.is_held((topic, partition)) {
                 self.adopt(self.gather.excess_merges((topic, partition), view, split));
-            }
-        }
-    }
-
-    /// Slow records are left alone with one member each.
-    fn isolate(&mut self, snapshot: &Snapshot) {
-        for (topic, view, partition, divided) in self.decidable(snapshot) {
-            let (place, gather) = ((topic, partition), &self.gather);
-            // Who has nothing is not known before the other slots have been given away.
-            let mut uncounted = self.plan.uncounted.iter();
-            if !gather.isolates(topic, view) || uncounted.any(|one| (one.topic, one.partition) == place) {
-                continue;
-            }
-            let shares = divided.shares.iter();
-            let stuck = shares.filter_map(|share| gather.isolate(place, view, divided, share));
-            let aside = divided
-                .loose
-                .iter()
-                .filter_map(|loose| Some((loose, loose.set_aside?)));
-            let retries = aside.map(|aside| gather.retry(place, view, divided, aside));
-            for inputs in stuck.chain(retries).collect::<Vec<_>>() {
-                if !self.gather.is_held(place) {
-                    let inputs = Inputs::Slow(Box::new(inputs));
-                    let outcome = self.ask(inputs.clone());
-                    self.refuse(outcome, inputs);
-                }
             }
         }
     }

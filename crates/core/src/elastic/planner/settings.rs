@@ -220,6 +220,11 @@ impl<'a> ElasticKeys<'a> {
         self.count("elastic.quiet.wait.ms")
     }
 
+    /// Returns `elastic.failing.key.ms`, or `None` if it is -1.
+    pub(crate) fn failing_key_ms(&self) -> Option<u64> {
+        self.text("elastic.failing.key.ms").trim().parse().ok()
+    }
+
     /// Returns `elastic.removed.wait.ms`, or `None` if it is -1.
     pub(crate) fn removed_wait_ms(&self) -> Option<u64> {
         self.text("elastic.removed.wait.ms").trim().parse().ok()

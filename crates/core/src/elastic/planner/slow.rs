@@ -1,8 +1,4 @@
-//! A slow record is left alone with one member, so that it holds up its own slot and no other.
-//!
-//! While a member stands at it, all that the member is not at work on goes to others, whatever the thresholds: none of it would be
-//! done otherwise. When that member is gone too, the record's slot waits for one that has nothing else of the partition; as a
-//! rule that is one of those that it has cost their place, and that come back. Both are dealt as slots without a holder are.
+//! Replays the decisions about slow records that older releases have stored. No planning round asks this question.
 
 use super::decision::{How, Kind, Outcome, Why, WhyNot};
 use super::grant;

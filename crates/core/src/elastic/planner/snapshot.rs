@@ -309,26 +309,8 @@ pub struct ShareView {
     pub is_leaving: bool,
     /// Whether its member has a record in hand that is suspected of being slow: it may not answer for long.
     pub holds_suspect: bool,
-    /// The slow record at which its member stands, if it does.
-    pub stuck: Option<Stuck>,
-}
-
-/// A record that takes members longer than their group waits for them, as far as it has been found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlowRecord {
-    /// The first that it may be.
-    pub offset: Offset,
-    /// How many it may be, that one included.
-    pub suspects: u64,
-}
-
-/// A share whose member stands at a slow record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stuck {
-    /// The record.
-    pub record: SlowRecord,
-    /// The slots that can leave the share without a commit of its member.
-    pub not_in_work: SlotSet,
+    /// Whether its member stands at a slow record.
+    pub is_stuck: bool,
 }
 
 /// Records of a share by slot.
@@ -368,17 +350,6 @@ pub struct Loose {
     pub remaining: u64,
     /// The same by slot, if they were counted.
     pub counts: Option<SlotCounts>,
-    /// Whether it is the one slot of a slow record.
-    pub set_aside: Option<SetAside>,
-}
-
-/// A slow record whose slot waits for a member that has nothing else of the partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SetAside {
-    /// The record.
-    pub record: SlowRecord,
-    /// In so many milliseconds any member will do.
-    pub wait_left_ms: u64,
 }
 
 impl Snapshot {
@@ -393,9 +364,9 @@ impl DividedView {
         self.shares.values().all(|slice| slice.counts.is_some())
     }
 
-    /// Whether slots are between two members. Those that are set aside are not: they may wait for long.
+    /// Whether slots are between two members.
     pub fn has_loose(&self) -> bool {
-        self.loose.iter().any(|loose| loose.set_aside.is_none())
+        !self.loose.is_empty()
     }
 }
 

@@ -196,12 +196,16 @@ impl Steering {
     fn note_fetch(&mut self, clients: &Clients, fetch: &FetchContext<'_>) -> Option<History> {
         let request = fetch.request;
         let watched = self.readers.watch(clients, fetch.caller, request.key)?;
-        let before = watched
-            .fetch
-            .replace((request, fetch.log_end))
-            .map(|(before, _)| before);
+        let earlier = watched.fetch.replace((request, fetch.log_end));
+        let before = earlier.map(|(before, _)| before);
         watched.restriction = None;
         let is_new = before != Some(request);
+        if is_new {
+            watched.seems_to_go_back = earlier.is_some_and(|(before, log_end)| {
+                request.offset < before.offset
+                    || (request.offset == before.offset && fetch.at.offset() < log_end)
+            });
+        }
         if let Some(before) = before.filter(|before| before.offset != request.offset) {
             watched.fetched_elsewhere_ms = Some(before.arrived_ms);
         }

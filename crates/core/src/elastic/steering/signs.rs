@@ -56,6 +56,27 @@ impl Steering {
         }
     }
 
+    /// Returns whether a connection's latest Fetch of a partition may ask for records that it has been sent.
+    pub(in crate::elastic) fn seems_to_go_back(&self, connection: Connection, tp: TopicPartition) -> bool {
+        let watched = self.readers.get(connection, tp);
+        watched.is_some_and(|watched| watched.seems_to_go_back)
+    }
+
+    /// Counts the connections that may be a member's, and have fetched a partition lately.
+    pub(in crate::elastic) fn fetchers_like(
+        &self,
+        member: &Member,
+        tp: TopicPartition,
+        now_ms: u64,
+    ) -> usize {
+        let fetches = self
+            .readers
+            .like(member, tp)
+            .filter_map(|(_, watched)| watched.fetch);
+        let recent = fetches.filter(|(request, _)| now_ms < request.until_ms.saturating_add(RESTRICTION_MS));
+        recent.count()
+    }
+
     /// Notes the reason of the verdict on a connection's latest Fetch of a partition.
     pub(crate) fn restricted(
         &mut self,

@@ -21,8 +21,8 @@ mod loud;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::gate::Reassignment;
-use super::layout::{Goal, KeySides, MIN_LAG_DEFAULT, WINDOW_MS};
-use super::ownership::Ownership;
+use super::layout::{Goal, KeySides, MIN_LAG_DEFAULT, Retriers, WINDOW_MS};
+use super::ownership::{KeysAside, Ownership, slots_of};
 use super::slot_schemes::slot_scheme;
 use super::{Reading, Snapshot};
 use crate::cursor::{ChainState, Fault, Pieces};
@@ -30,6 +30,7 @@ use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
 use crate::ids::Offset;
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
+use crate::ordering::SlotScheme;
 use crate::slots::SlotSet;
 use catch_up::CatchUp;
 use log_ends::LogEnds;
@@ -114,7 +115,7 @@ pub(crate) fn sole_holders_of_freed_slots(snapshot: &Snapshot) -> Vec<Reassignme
         for (number, partition) in topic.partitions.iter().filter(|(_, it)| !it.awaits_yield) {
             if let Reading::Divided(split) = &partition.reading
                 && split.shares.len() == 1
-                && split.loose.iter().any(|loose| loose.set_aside.is_none())
+                && split.has_loose()
             {
                 holders.extend(split.shares.keys().map(|member_id| Reassignment {
                     tp: (*id, *number),
@@ -127,18 +128,22 @@ pub(crate) fn sole_holders_of_freed_slots(snapshot: &Snapshot) -> Vec<Reassignme
 }
 
 impl KeySources<'_> {
+    fn scheme(self, tp: TopicPartition) -> SlotScheme {
+        self.ownership.slot_scheme(self.group, self.topics, tp)
+    }
+
     fn slots_of<'a>(self, tp: TopicPartition, keys: impl Iterator<Item = &'a Part>) -> SlotSet {
         let mut values = keys.filter_map(Part::key).peekable();
         if values.peek().is_none() {
             return SlotSet::empty();
         }
-        let scheme = slot_scheme(self.group, self.topics, tp);
+        let scheme = self.scheme(tp);
         values.filter_map(|value| scheme.slot_of_value(value)).collect()
     }
 
     /// Returns the slots that the keys with a brake have left for own slots that are not among `known`.
     fn slots_left_by_keys(self, tp: TopicPartition, known: &SlotSet) -> SlotSet {
-        let scheme = slot_scheme(self.group, self.topics, tp);
+        let scheme = self.scheme(tp);
         let keys = self.group.brakes().keys();
         keys.filter(|key| scheme.own_slot(key).is_some_and(|slot| !known.contains(slot)))
             .filter_map(|key| Some(scheme.place(scheme.hashed().slot_of_value(key)?, 0)))
@@ -201,6 +206,26 @@ impl PartitionKeys {
         let braked = sources.slots_of(tp, brakes.parts.keys());
         sides.limited = braked.difference(&sides.held);
         self.add(&braked);
+        self.review_failing(sources, tp);
+    }
+
+    /// Notes the keys that are set aside because they fail.
+    fn review_failing(&mut self, sources: KeySources<'_>, tp: TopicPartition) {
+        let sides = &mut self.sides;
+        sides.failing = SlotSet::empty();
+        if let Some(keys) = sources.ownership.keys_aside(sources.group.id, tp) {
+            let scheme = sources.scheme(tp);
+            sides.failing = slots_of(&scheme, &keys.retried).difference(&sides.held);
+            let waiting = slots_of(&scheme, &keys.waiting).difference(&sides.failing);
+            let aside = waiting.union(&sides.failing);
+            sides.behind.remove_all(&aside);
+            sides.limited.remove_all(&aside);
+            sides.held.insert_all(&waiting);
+        }
+        // A key may fail for days, and a member that waits beside one that has caught up would be missing all that time.
+        if sources.ownership.has_keys_aside(sources.group.id) {
+            sides.later = sides.behind.clone();
+        }
     }
 
     /// Makes slots later ones that have yet to catch up.
@@ -276,7 +301,8 @@ impl Tenants {
     /// Notes a planning round, whose snapshot has no withheld partitions. Returns whether the group needs the layout.
     pub(crate) fn review(&mut self, sources: KeySources<'_>, snapshot: &Snapshot) -> bool {
         let group = sources.group;
-        let has_brake = group.brakes().has_keys();
+        let has_failing = sources.ownership.has_keys_aside(group.id);
+        let has_brake = group.brakes().has_keys() || has_failing;
         if snapshot.settings.keepers == 0 && !has_brake && !self.groups.contains_key(group.id) {
             return false;
         }
@@ -295,6 +321,7 @@ impl Tenants {
                     slot_scheme(group, sources.topics, tp)
                         .slot_of_value(&[])
                         .is_some()
+                        || has_failing
                 };
                 own.may_split = !snapshot.limits.of(tp, topic).has_to_end() && has_slots();
                 has_to_end |=
@@ -311,6 +338,7 @@ impl Tenants {
         // At the end the assignor may move partitions, which would cancel a pause.
         let has_pause = || snapshot.members.keys().any(|id| snapshot.may_have_paused_any(id));
         let is_behind = is_behind
+            || has_failing
             || (state.is_active && has_pause())
             || (planted.is(Fault::KeyLayoutStays) && state.is_active)
             || planted.is(Fault::KeepersWithoutLoudKey);
@@ -346,8 +374,32 @@ impl Tenants {
         }
     }
 
+    /// Notes the failing keys that were aside before this round. Those that are not any more have a backlog.
+    pub(crate) fn note_recovered(
+        &mut self,
+        sources: KeySources<'_>,
+        before: &BTreeMap<TopicPartition, KeysAside>,
+    ) {
+        for (tp, keys) in before.iter().filter(|(tp, _)| sources.group.is_split(**tp)) {
+            let present = sources.ownership.keys_aside(sources.group.id, *tp);
+            let scheme = sources.scheme(*tp);
+            let present = slots_of(&scheme, present.into_iter().flat_map(KeysAside::all));
+            let slots = slots_of(&scheme, keys.all()).difference(&present);
+            if !slots.is_empty() {
+                let state = self.groups.entry(sources.group.id.to_owned()).or_default();
+                state.partitions.entry(*tp).or_default().add(&slots);
+            }
+        }
+    }
+
     /// Returns what the layout of a group is for. `needs_keepers` says whether the keepers fall behind.
-    pub(crate) fn goal(&mut self, sources: KeySources<'_>, snapshot: &Snapshot, needs_keepers: bool) -> Goal {
+    pub(crate) fn goal(
+        &mut self,
+        sources: KeySources<'_>,
+        snapshot: &Snapshot,
+        retriers: Retriers,
+        needs_keepers: bool,
+    ) -> Goal {
         let state = self.groups.entry(sources.group.id.to_owned()).or_default();
         let now_ms = sources.now_ms;
         let since_ms = state.falling_behind_ms.unwrap_or(now_ms);
@@ -377,7 +429,7 @@ impl Tenants {
             (*tp, sides)
         });
         let sides = each.collect();
-        Goal::of_keys(sides, keepers, total)
+        Goal::of_keys(sides, retriers, keepers, total)
     }
 
     /// Begins a search for loud slots if one is due, and returns what it needs counted. The group's next planning round is

@@ -44,6 +44,8 @@ pub(crate) struct TestTopics {
     pub(crate) removed_wait_ms: Option<u64>,
     /// `elastic.keepers` of all groups.
     pub(crate) keepers: u16,
+    /// Whether `elastic.failing.key.ms` is -1 instead of its default.
+    pub(crate) keeps_failing_keys: bool,
     /// `elastic.quiet.wait.ms` of all groups; unlimited by default.
     pub(crate) quiet_wait_ms: Option<u64>,
     /// The data format in use; the newest by default.
@@ -172,6 +174,9 @@ impl Topics for TestTopics {
     }
     fn splits_transactional(&self, _: &str) -> Option<bool> {
         self.splits_transactional
+    }
+    fn failing_key_ms(&self, _: &str, _: TopicId) -> Option<u64> {
+        (!self.keeps_failing_keys).then_some(8_000)
     }
     fn quiet_wait_ms(&self, _: &str, _: TopicId) -> u64 {
         self.quiet_wait_ms.unwrap_or(u64::MAX)

@@ -1,5 +1,7 @@
 //! The lots of a partition in a group that keeps some keys apart.
 
+use std::collections::BTreeSet;
+
 use super::lots::Lot;
 use super::{Partition, Pool, Problem, Roles};
 use crate::elastic::MemberId;
@@ -14,6 +16,8 @@ pub(crate) struct KeySides {
     pub(crate) behind: SlotSet,
     /// Those of `later` whose keys have a rate limit. They take little of a member's time.
     pub(crate) limited: SlotSet,
+    /// For a retrier.
+    pub(crate) failing: SlotSet,
     /// For nobody.
     pub(crate) held: SlotSet,
     /// Whether the keepers' slots have a backlog too, which all keepers are to share.
@@ -23,7 +27,12 @@ pub(crate) struct KeySides {
 impl KeySides {
     /// Returns the slots that are for the keepers.
     pub(crate) fn first(&self) -> SlotSet {
-        SlotSet::all().difference(&self.later).difference(&self.held)
+        self.open().difference(&self.later)
+    }
+
+    /// Returns the slots that are for members other than retriers.
+    fn open(&self) -> SlotSet {
+        SlotSet::all().difference(&self.failing).difference(&self.held)
     }
 
     fn unlimited(&self) -> SlotSet {
@@ -31,10 +40,21 @@ impl KeySides {
     }
 }
 
+/// The members that read failing keys. They have no other slot of those partitions, and no other role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Retriers {
+    pub(crate) members: BTreeSet<MemberId>,
+    /// Whether they also read partitions without a failing key, because the others have fallen behind.
+    pub(crate) take_partitions: bool,
+}
+
 /// The subscribers of a topic by their role.
 pub(super) struct Members<'a> {
     pub(super) keepers: Vec<&'a MemberId>,
     pub(super) others: Vec<&'a MemberId>,
+    pub(super) retriers: Vec<&'a MemberId>,
+    /// See [`Retriers::take_partitions`].
+    pub(super) retriers_take_partitions: bool,
     /// Whether a member has yet to change its role.
     pub(super) is_vacant: bool,
     /// How many of the others read only limited keys; 0 if they are not told apart.
@@ -96,9 +116,45 @@ impl Problem<'_> {
     }
 }
 
-/// Returns one lot for the keepers, and one for each slot of the others. `lot` makes one of slots, candidates and a width.
+/// Returns one lot for a retrier, one for the keepers, and one for each slot of the others. `lot` makes one of slots,
+/// candidates and a width.
 pub(super) fn lots<'a>(
     partition: &Partition<'_>,
+    sides: &KeySides,
+    mut members: Members<'a>,
+    first_width: usize,
+    lot: &dyn Fn(SlotSet, Vec<&'a MemberId>, usize) -> Lot<'a>,
+) -> Vec<Lot<'a>> {
+    let has_no_other = members.keepers.is_empty() && members.others.is_empty();
+    let is_mixed = !sides.failing.is_empty() && (members.retriers.is_empty() || partition.width < 2);
+    if !partition.is_movable || has_no_other || is_mixed {
+        let subscribers = [members.keepers, members.others, members.retriers].concat();
+        let width = if partition.is_movable {
+            1
+        } else {
+            partition.holders.len().max(1)
+        };
+        return vec![lot(sides.open().union(&sides.failing), subscribers, width)];
+    }
+    if sides.failing.is_empty() {
+        if members.retriers_take_partitions && sides.held.is_empty() {
+            members.keepers.append(&mut members.retriers);
+        }
+        return open_lots(partition, partition.width, sides, members, first_width, lot);
+    }
+    let of_retrier = Lot {
+        may_even: false,
+        ..lot(sides.failing.clone(), std::mem::take(&mut members.retriers), 1)
+    };
+    let mut lots = open_lots(partition, partition.width - 1, sides, members, first_width, lot);
+    lots.push(of_retrier);
+    lots
+}
+
+/// Returns the lots for the keepers and the others, of whom at most `width` may share the partition.
+fn open_lots<'a>(
+    partition: &Partition<'_>,
+    width: usize,
     sides: &KeySides,
     members: Members<'a>,
     first_width: usize,
@@ -109,12 +165,9 @@ pub(super) fn lots<'a>(
         others,
         is_vacant,
         for_limited,
+        ..
     } = members;
-    let open = SlotSet::all().difference(&sides.held);
-    let subscribers = [keepers.as_slice(), &others].concat();
-    if !partition.is_movable {
-        return vec![lot(open, subscribers, partition.holders.len().max(1))];
-    }
+    let open = sides.open();
     if sides.later.is_empty() {
         let waits = is_vacant && !partition.holders.is_empty();
         let candidates = if keepers.is_empty() && !waits {
@@ -122,16 +175,16 @@ pub(super) fn lots<'a>(
         } else {
             keepers
         };
-        return vec![lot(open, candidates, first_width.min(partition.width))];
+        return vec![lot(open, candidates, first_width.min(width))];
     }
     let has_both_roles = is_vacant || !(keepers.is_empty() || others.is_empty());
-    if !has_both_roles || subscribers.len() < 2 || partition.width < 2 {
+    if !has_both_roles || keepers.len() + others.len() < 2 || width < 2 {
         // Its backlog would delay the other partitions of a keeper.
         return vec![lot(open, if others.is_empty() { keepers } else { others }, 1)];
     }
-    let first_width = first_width.min(partition.width - 1);
+    let first_width = first_width.min(width - 1);
     let mut lots = vec![lot(sides.first(), keepers, first_width)];
-    let room = partition.width - first_width;
+    let room = width - first_width;
     let (of_unlimited, of_limited) = others.split_at(others.len() - for_limited);
     let unlimited = sides.unlimited();
     let limited_room = match (sides.limited.is_empty(), unlimited.is_empty()) {

@@ -18,7 +18,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use key_lots::KeySides;
+pub(crate) use key_lots::{KeySides, Retriers};
 pub(in crate::elastic) use roles::Roles;
 
 use crate::elastic::MemberId;
@@ -87,6 +87,7 @@ pub(in crate::elastic) struct Problem<'a> {
     pub(in crate::elastic) keepers: usize,
     /// Whether the members without a backlog are to become helpers.
     pub(in crate::elastic) needs_help: bool,
+    pub(in crate::elastic) retriers: Retriers,
 }
 
 /// Members that are connected by their subscriptions. Most groups are one pool.
@@ -106,7 +107,7 @@ pub(in crate::elastic) enum Extent {
 }
 
 impl Problem<'_> {
-    /// Returns the pools that read a topic with a boundary.
+    /// Returns the pools that read a topic with a boundary, without their retriers.
     pub(in crate::elastic) fn deferring_pools(&self) -> Vec<Pool<'_>> {
         let mut pools: Vec<Pool<'_>> = Vec::new();
         for (id, reader) in &self.readers {
@@ -121,7 +122,10 @@ impl Problem<'_> {
             joined.members.push(id);
             pools.push(joined);
         }
-        pools.retain(|pool| !pool.topics.is_disjoint(&self.deferred_topics));
+        for pool in &mut pools {
+            pool.members.retain(|id| !self.retriers.members.contains(*id));
+        }
+        pools.retain(|pool| !pool.members.is_empty() && !pool.topics.is_disjoint(&self.deferred_topics));
         pools
     }
 
@@ -175,7 +179,11 @@ impl Problem<'_> {
         // While a role is vacant its slots wait, and do not go to the other side.
         let is_vacant = roles.vacant_topics.contains(&tp.0);
         if let Some(sides) = &partition.keys {
+            let retriers = with_role(&self.retriers.members);
+            others.retain(|id| !retriers.contains(id));
             let members = key_lots::Members {
+                retriers,
+                retriers_take_partitions: self.retriers.take_partitions,
                 for_limited: self.readers_of_limited(others.len()),
                 keepers,
                 others,

@@ -7,10 +7,9 @@ use super::parts::{
 use super::{Read, Reader, Writer};
 use crate::elastic::planner::inputs::{
     BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs,
-    IdleMember, Inputs, Item, ItemTopic, Load, PlainInputs, Receiver, ReturnInputs, SlowInputs,
+    IdleMember, Inputs, Item, ItemTopic, Load, PlainInputs, Receiver, ReturnInputs, SlowInputs, SlowRecord,
 };
 use crate::elastic::planner::settings::{CommitEvidence, Handover, Mode};
-use crate::elastic::planner::snapshot::SlowRecord;
 use crate::ids::TopicId;
 
 /// Flags of a candidate: it is unsplit; its owner is stalled; its time per record follows.

@@ -65,11 +65,11 @@ impl<'a> Gather<'a> {
                         );
                     }
                     Reading::Divided(divided) => {
-                        // A cut would wait for a member that may not answer. If it is stuck, all that can leave it does.
+                        // A cut would wait for a member that may not answer.
                         let shares = divided
                             .shares
                             .iter()
-                            .filter(|(_, share)| !share.holds_suspect && share.stuck.is_none());
+                            .filter(|(_, share)| !share.holds_suspect && !share.is_stuck);
                         all.extend(shares.map(|(owner, share)| holding(owner, Some(share), share.remaining)));
                     }
                 }

@@ -118,7 +118,7 @@ impl<'a> Gather<'a> {
             involved |= transit.source == *owner || (is_expected && transit.target.as_ref() == Some(owner));
             waits |= is_expected;
         }
-        for loose in divided.loose.iter().filter(|loose| loose.set_aside.is_none()) {
+        for loose in &divided.loose {
             involved |= loose.promised.as_ref().is_none_or(|to| to == owner);
             waits = true;
         }

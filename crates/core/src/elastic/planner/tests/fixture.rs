@@ -400,7 +400,6 @@ impl Part {
                     slots: loose,
                     promised: None,
                     since_ms: now_ms,
-                    set_aside: None,
                 });
                 Reading::Divided(DividedView {
                     one_position: shares.len() == 1 && loose.is_none(),

@@ -220,7 +220,7 @@ impl Incident {
         }
     }
 
-    fn position(&mut self, name: &str, tp: TopicPartition) -> Option<SliceOffset> {
+    pub(super) fn position(&mut self, name: &str, tp: TopicPartition) -> Option<SliceOffset> {
         let topic = self.bench.topics.by_id(tp.0)?.name.to_owned();
         let epoch = self.view().member(name)?.current.epoch;
         let asked = fetch(Some(name), epoch, Some(vec![(TopicRef::Name(topic), vec![tp.1])]));

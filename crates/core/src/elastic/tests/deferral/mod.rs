@@ -1,11 +1,13 @@
 //! `group defer` from its start to its end. `elastic::layout::problem` has the tests of who gets which slots.
 
 mod account;
+mod failing;
 mod fixture;
 mod keys;
 mod lags;
 mod limits;
 mod own_slots;
+mod retrying;
 mod rules;
 
 use crate::elastic::Mode;
