@@ -270,14 +270,21 @@ impl GroupKeys {
             }
             for tp in partitions.into_iter().filter(|tp| sources.may_split(*tp)) {
                 let mut retriers = self.retriers.members.iter();
-                let has_retrier = retriers.any(|id| sources.snapshot.members[id].may_share(tp.0));
-                if !has_retrier && (now_ms >= self.awaits_idle_until_ms || sources.snapshot.paused) {
-                    continue;
-                }
+                let retrier = retriers.find(|id| sources.snapshot.members[*id].may_share(tp.0));
                 let siblings = sources.siblings(tp);
-                let fails_here = siblings.iter().any(|tp| key.failures.contains_key(tp));
-                let has_turn = self.in_turn(&siblings).is_some_and(|(first, _)| first == value);
-                let waits = !has_retrier || (fails_here && !has_turn);
+                let waits = match retrier {
+                    None if now_ms >= self.awaits_idle_until_ms || sources.snapshot.paused => continue,
+                    None => true,
+                    // It would have to revoke for any other key.
+                    Some(id) if sources.snapshot.memory.out_of_budget.contains(id) => {
+                        let present = sources.ownership.keys_aside(sources.group.id, tp);
+                        !present.is_some_and(|keys| keys.retried.contains(value))
+                    }
+                    Some(_) => {
+                        let fails_here = siblings.iter().any(|tp| key.failures.contains_key(tp));
+                        fails_here && self.in_turn(&siblings).is_some_and(|(first, _)| first != value)
+                    }
+                };
                 waiting.extend(waits.then(|| value.clone()));
                 for sibling in siblings {
                     all.entry(sibling).or_default().insert(value, waits);

@@ -36,10 +36,20 @@ impl Sources<'_> {
             let all = all.filter(|(tp, _)| authority != Authority::Limit || self.exceeds_limit(*tp));
             Vec::from_iter(all.flat_map(|(tp, wanted)| self.within_limit(tp, self.moves(tp, wanted))))
         };
-        let necessary = moves_to(match authority {
+        let mut necessary = moves_to(match authority {
             Authority::Operator => Extent::Even,
             Authority::Broker | Authority::Limit => Extent::Necessary,
         });
+        // The member at a failing key revokes anyway, and its partition has a backlog by then.
+        if authority == Authority::Broker && !problem.retriers.members.is_empty() && !necessary.is_empty() {
+            let moving = BTreeSet::from_iter(necessary.iter().map(|one| (one.of.topic, one.of.partition)));
+            let sources = BTreeSet::from_iter(necessary.iter().map(|one| one.from.clone()));
+            let mut even = moves_to(Extent::Even);
+            even.retain(|one| moving.contains(&(one.of.topic, one.of.partition)));
+            if !even.is_empty() && even.iter().all(|one| sources.contains(&one.from)) {
+                necessary = even;
+            }
+        }
         let mut proposals = Vec::new();
         if !necessary.is_empty() {
             proposals.push(Relayout::new(Purpose::Deferral, self.with_kept_slots(necessary)));

@@ -10,6 +10,7 @@ use crate::group::elastic::{
     Delivered, FailingKey, FetchAttempt, FetchVerdict, PartitionRequest, Screening, Sent, SliceFetch,
 };
 use crate::group::model::TopicPartition;
+use crate::group::state::partitions_of;
 use crate::group::{Caller, Topics};
 use crate::ids::Offset;
 use crate::ordering::SlotScheme;
@@ -145,8 +146,13 @@ impl Retrying {
         }
     }
 
+    fn assigned(&self, name: &str) -> BTreeSet<TopicPartition> {
+        let state = self.incident.view().member(name).unwrap();
+        partitions_of(&state.current.assigned).collect()
+    }
+
     fn note_revocations(&mut self, name: &'static str) {
-        let owned = self.incident.view().member(name).unwrap().current.partitions();
+        let owned = self.assigned(name);
         let gone = self
             .positions
             .extract_if(.., |(of, tp), _| *of == name && !owned.contains(tp));
@@ -167,7 +173,7 @@ impl Retrying {
         let caller = fetcher(name);
         let now_ms = self.now_ms();
         let mut requests = Vec::new();
-        for key in self.incident.view().member(name).unwrap().current.partitions() {
+        for key in self.assigned(name) {
             let Some(committed) = self.incident.position(name, key) else {
                 continue;
             };
