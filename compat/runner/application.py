@@ -46,6 +46,7 @@ class Application:
     def start(self, record_us: int, processes: int | None = None) -> None:
         """Starts the processes, or only the first so many."""
         self.set_pace(record_us)
+        self.set_failing("")
         for process in range(processes or self._process_count):
             self.launch(process)
 
@@ -64,6 +65,7 @@ class Application:
             "PROCESS": str(process),
             "MEMBERS": str(MEMBERS // self._process_count),
             "PACE": self._path("pace"),
+            "FAILING": self._path("failing"),
             "WORK_LOG": self._path(f"work-{process}-"),
         }
         command = self._framework.command(self._context.environment)
@@ -84,9 +86,16 @@ class Application:
 
     def set_pace(self, record_us: int) -> None:
         """Sets how many microseconds the work on a record takes from now on."""
-        with open(self._path("pace.new"), "w", encoding="ascii") as out:
-            out.write(str(record_us))
-        os.replace(self._path("pace.new"), self._path("pace"))
+        self._replace("pace", str(record_us))
+
+    def set_failing(self, key: str) -> None:
+        """Sets the key whose records fail from now on; none if it is empty."""
+        self._replace("failing", key)
+
+    def _replace(self, name: str, text: str) -> None:
+        with open(self._path(f"{name}.new"), "w", encoding="ascii") as out:
+            out.write(text)
+        os.replace(self._path(f"{name}.new"), self._path(name))
 
     def write(self, count: int) -> None:
         """Appends records, with the keys in turn."""

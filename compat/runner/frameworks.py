@@ -150,6 +150,9 @@ ROWS = (
     ),
     Row("spring-4", "seek-to-end", splits=True),
     Row("spring-4", "transactions", splits=True, remark="exactly once"),
+    Row("spring-4", "failing-record", splits=True, remark="a failing key steps aside"),
+    Row("spring-4", "failing-batch", splits=True, remark="a failing key steps aside"),
+    Row("spring-4", "failing-paused", splits=False, remark="it retries while it is paused"),
     Row("streams", "word-count", splits=False, remark="it keeps state by partition"),
     Row(
         "connect",

@@ -252,11 +252,18 @@ func (m *franzMember) pollAndWork(ctx context.Context) {
 		for i, r := range records {
 			items[i] = item{r.Partition, r.Offset, r.Value}
 		}
-		m.work.on(items, func(map[int32]int64) error {
+		done := m.work.doable(items)
+		m.work.on(items[:done], func(map[int32]int64) error {
 			limited, cancel := within(40)
 			defer cancel()
-			return m.client.CommitRecords(limited, records...)
+			return m.client.CommitRecords(limited, records[:done]...)
 		})
+		if done < len(records) {
+			next := records[done]
+			m.work.note("F", "record", next.Offset)
+			time.Sleep(backoff)
+			m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{next.Topic: {next.Partition: {Epoch: -1, Offset: next.Offset}}})
+		}
 		m.client.AllowRebalance()
 	}
 }

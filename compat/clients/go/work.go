@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,9 +18,15 @@ type working struct {
 	Log   string `json:"log"`
 	Batch int    `json:"batch"`
 	Pace  string `json:"pace"`
-	mutex sync.Mutex
-	file  *os.File
+	// Failing names a file with the key whose records fail.
+	Failing    string `json:"failing"`
+	WholeBatch bool   `json:"whole_batch"`
+	mutex      sync.Mutex
+	file       *os.File
 }
+
+// backoff is how long a member sleeps after a record has failed.
+const backoff = 500 * time.Millisecond
 
 // errUnanswered is what a commit says whose outcome the library does not tell.
 var errUnanswered = errors.New("unanswered")
@@ -69,6 +76,27 @@ func (w *working) note(kind string, words ...any) {
 		line += " " + strings.ReplaceAll(fmt.Sprint(word), "\n", " ")
 	}
 	w.write(line + "\n")
+}
+
+// doable says how many of a poll's records can be worked on. The member has to go back to the next one.
+func (w *working) doable(items []item) int {
+	if w.Failing == "" {
+		return len(items)
+	}
+	key, err := os.ReadFile(w.Failing)
+	if err != nil {
+		panic(err)
+	}
+	prefix := append(key, ':')
+	failed := slices.IndexFunc(items, func(i item) bool { return bytes.HasPrefix(i.value, prefix) })
+	switch {
+	case failed < 0:
+		return len(items)
+	case w.WholeBatch:
+		return 0
+	default:
+		return failed
+	}
 }
 
 // on works on records and commits behind them; `commit` is given the next offset of each partition.

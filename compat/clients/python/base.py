@@ -159,6 +159,33 @@ class TroubledWork(Work):
                 self.note("F", "commit", repr(error).replace("\n", " "))
 
 
+class FailingWork(Work):
+    """An application whose records fail while the file `failing` has their key. It reads a single partition."""
+
+    BACKOFF_SECONDS = 0.5
+
+    def __init__(self, failing: str, whole_batch: bool, seek: Callable[..., None], **options: object) -> None:
+        super().__init__(**options)
+        self._path = failing
+        self._whole_batch = whole_batch
+        self._seek = seek
+
+    def on(self, records: list, commit: Callable[[list], None]) -> None:
+        with open(self._path, encoding="ascii") as text:
+            prefix = f"{text.read()}:"
+        heads = [self._head(unpack(record["value"])) for record in records]
+        failed = next((index for index, head in enumerate(heads) if head.startswith(prefix)), None)
+        if failed is None:
+            super().on(records, commit)
+            return
+        done = 0 if self._whole_batch else failed
+        if done:
+            super().on(records[:done], commit)
+        self.note("F", "record", heads[failed])
+        time.sleep(self.BACKOFF_SECONDS)
+        self._seek(records[done]["topic"], records[done]["partition"], records[done]["offset"])
+
+
 class Member(threading.Thread):
     """A consumer. Libraries fill in `open`, `poll`, `assigned`, `shut` and the operations."""
 
@@ -178,6 +205,7 @@ class Member(threading.Thread):
         # Set for a member that works by itself instead of keeping records for `take`.
         work = options.get("work")
         kinds = {"queued": QueuedWork, "above": RisingWork, "troubles": TroubledWork}
+        kinds["failing"] = lambda **work: FailingWork(seek=self.seek, **work)
         self.work = next((kinds[name] for name in kinds if name in work), Work)(**work) if work else None
         self.batch = self.work.batch if self.work else self.BATCH
 

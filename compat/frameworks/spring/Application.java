@@ -20,14 +20,16 @@ import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.kafka.core.DefaultKafkaProducerFactory;
 import org.springframework.kafka.core.KafkaTemplate;
+import org.springframework.kafka.listener.BatchListenerFailedException;
 import org.springframework.kafka.listener.ConsumerSeekAware;
 import org.springframework.kafka.listener.ContainerProperties.AckMode;
 import org.springframework.kafka.listener.DefaultAfterRollbackProcessor;
+import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.support.Acknowledgment;
 import org.springframework.kafka.transaction.KafkaTransactionManager;
 import org.springframework.util.backoff.FixedBackOff;
 
-/** Spring Kafka with one of five listeners. compat/README.md describes its environment. */
+/** Spring Kafka with one of several listeners. compat/README.md describes its environment. */
 @EnableKafka
 public class Application {
     private static final String NAME = System.getenv("APPLICATION");
@@ -109,6 +111,41 @@ public class Application {
         }
     }
 
+    /** Fails at a record. The error handler then seeks back to it. */
+    static class FailingRecord {
+        @KafkaListener(topics = "${TOPIC}")
+        void work(ConsumerRecord<String, String> record) {
+            if (Work.fails(record)) {
+                throw new IllegalStateException("this key fails");
+            }
+            Work.on(Work.member(), record);
+        }
+    }
+
+    /** Names the record of a batch that fails. The error handler commits those before it, and seeks back to it. */
+    static class FailingBatch {
+        @KafkaListener(topics = "${TOPIC}", batch = "true")
+        void work(List<ConsumerRecord<String, String>> records) {
+            for (var record : records) {
+                if (Work.fails(record)) {
+                    throw new BatchListenerFailedException("this key fails", record);
+                }
+                Work.on(Work.member(), record);
+            }
+        }
+    }
+
+    /** Fails at a whole batch. The error handler pauses the consumer, and retries the batch from memory. */
+    static class FailingPaused {
+        @KafkaListener(topics = "${TOPIC}", batch = "true")
+        void work(List<ConsumerRecord<String, String>> records) {
+            if (records.stream().anyMatch(Work::fails)) {
+                throw new IllegalStateException("this batch fails");
+            }
+            records.forEach(record -> Work.on(Work.member(), record));
+        }
+    }
+
     @Bean
     ConcurrentKafkaListenerContainerFactory<String, String> kafkaListenerContainerFactory() {
         Map<String, Object> settings = new HashMap<>(Map.of(
@@ -131,6 +168,10 @@ public class Application {
             factory.getContainerProperties().setAckMode(AckMode.MANUAL);
             factory.getContainerProperties().setAsyncAcks(true);
         }
+        if (NAME.startsWith("failing-")) {
+            // By default a record is skipped after ten failures.
+            factory.setCommonErrorHandler(new DefaultErrorHandler(new FixedBackOff(500, FixedBackOff.UNLIMITED_ATTEMPTS)));
+        }
         return factory;
     }
 
@@ -141,6 +182,9 @@ public class Application {
             case "stored-offsets" -> StoredOffsets.class;
             case "seek-to-end" -> SeekToEnd.class;
             case "transactions" -> Transactions.class;
+            case "failing-record" -> FailingRecord.class;
+            case "failing-batch" -> FailingBatch.class;
+            case "failing-paused" -> FailingPaused.class;
             default -> throw new IllegalArgumentException("no application is named " + NAME);
         };
         new AnnotationConfigApplicationContext(Application.class, listener).registerShutdownHook();

@@ -19,6 +19,15 @@ final class Work {
         return Thread.currentThread().getName().replaceFirst(".*-(\\d+)-C-\\d+$", "$1");
     }
 
+    /** Returns whether the record has the key that fails now. */
+    static boolean fails(ConsumerRecord<String, String> record) {
+        try {
+            return record.key().equals(Files.readString(Path.of(System.getenv("FAILING"))));
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+    }
+
     static void on(String member, ConsumerRecord<String, String> record) {
         try {
             long begun = now();

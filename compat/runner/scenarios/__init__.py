@@ -7,7 +7,7 @@ from ..frameworks import named as framework_named
 from ..setup import JAVA_OLD_VERSIONS
 from .registry import ALL
 from . import records, compaction, offsets, groups, recognised, members, queues, restarts, transactions, transaction_table, topics, admin, mixed, elastic, elastic_callbacks, elastic_cases, elastic_jobs, elastic_users, elastic_records, elastic_scaling, elastic_join, protocol, ui, console, kcat, security, old_java, tools, share, mainjob, guide, frameworks, framework_transactions
-from . import brakes, dead_letters, deferral, drill, elastic_ordering, elastic_quiet, elastic_reconnects, not_enabled, upstream_groups, upstream_records, upstream_security
+from . import brakes, dead_letters, deferral, drill, elastic_ordering, elastic_quiet, elastic_reconnects, failing, not_enabled, upstream_groups, upstream_records, upstream_security
 
 __all__ = ["ALL", "version_of"]
 

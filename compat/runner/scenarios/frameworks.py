@@ -62,8 +62,16 @@ def _check(context: Context, application: Application, shown: Shown, row: Row) -
         check(application.members_with_slices() == 0, "the partition was split")
 
 
-def _run(context: Context, name: str, prepare: Callable[[Application], None] | None = None) -> None:
-    """Starts the client's application `name`, and writes a backlog once its group has formed."""
+def run_application(
+    context: Context,
+    name: str,
+    prepare: Callable[[Application], None] | None = None,
+    load: Callable[[Application], str] | None = None,
+) -> None:
+    """Starts the client's application `name`, and writes a backlog once its group has formed.
+
+    `load` writes other records instead, checks the outcome itself, and returns a remark for the row.
+    """
     row = next(
         row for row in frameworks.ROWS if (row.framework, row.application) == (context.client.name, name)
     )
@@ -77,10 +85,15 @@ def _run(context: Context, name: str, prepare: Callable[[Application], None] | N
         context.until(START_SECONDS, f"the group has {MEMBERS} members", application.is_formed)
         if prepare:
             prepare(application)
-        application.write(RECORDS)
-        if context.ours:
-            _await_outcome(context, application, shown, row)
+        remark = ""
+        if load:
+            remark = load(application)
+        else:
+            application.write(RECORDS)
+            if context.ours:
+                _await_outcome(context, application, shown, row)
         _check(context, application, shown, row)
+        context.remark = "; ".join(filter(None, [context.remark, remark]))
         has_passed = True
     except Failure:
         if context.ours and context.broker.alive():
@@ -91,17 +104,18 @@ def _run(context: Context, name: str, prepare: Callable[[Application], None] | N
         application.close(keep_files=not has_passed)
 
 
-def _clients(name: str) -> tuple[str, ...]:
+def clients_of(name: str) -> tuple[str, ...]:
+    """Returns the frameworks that have an application of this name."""
     return tuple(row.framework for row in frameworks.ROWS if row.application == name)
 
 
-@scenario("framework-listener", who=_clients("listener"), short=SAMPLED)
+@scenario("framework-listener", who=clients_of("listener"), short=SAMPLED)
 def listener(context: Context) -> None:
     """A stateless listener with the framework's defaults is right, and is split unless a reason is shown."""
-    _run(context, "listener")
+    run_application(context, "listener")
 
 
-@scenario("framework-sink", who=_clients("sink"), short=False)
+@scenario("framework-sink", who=clients_of("sink"), short=False)
 def sink(context: Context) -> None:
     """A sink of a distributed Connect worker is split once the operator has named its connector."""
 
@@ -117,22 +131,22 @@ def sink(context: Context) -> None:
         console.run(context, *command, "--connector", "WorkSink", "--vouch")
         console.run(context, *command)
 
-    _run(context, "sink", enable)
+    run_application(context, "sink", enable)
 
 
-@scenario("framework-async-acks", who=_clients("async-acks"), short=False)
+@scenario("framework-async-acks", who=clients_of("async-acks"), short=False)
 def async_acks(context: Context) -> None:
     """A listener whose commits wait for an unbroken run of acknowledged offsets gets to the end."""
-    _run(context, "async-acks")
+    run_application(context, "async-acks")
 
 
-@scenario("framework-stored-offsets", who=_clients("stored-offsets"), short=False)
+@scenario("framework-stored-offsets", who=clients_of("stored-offsets"), short=False)
 def stored_offsets(context: Context) -> None:
     """A listener that seeks to offsets of its own on assignment does not read the others' records again."""
-    _run(context, "stored-offsets")
+    run_application(context, "stored-offsets")
 
 
-@scenario("framework-seek-to-end", who=_clients("seek-to-end"), short=False)
+@scenario("framework-seek-to-end", who=clients_of("seek-to-end"), short=False)
 def seek_to_end(context: Context) -> None:
     """A listener that seeks to the end on assignment gets every record that is written after its start."""
 
@@ -147,10 +161,10 @@ def seek_to_end(context: Context) -> None:
         first = min(application.done())
         application.written = {place: one for place, one in application.written.items() if place >= first}
 
-    _run(context, "seek-to-end", await_first_record)
+    run_application(context, "seek-to-end", await_first_record)
 
 
-@scenario("framework-state", who=_clients("state"), short=False)
+@scenario("framework-state", who=clients_of("state"), short=False)
 def state(context: Context) -> None:
     """An application that counts each key's records in state with a changelog gets every count right."""
-    _run(context, "state")
+    run_application(context, "state")
