@@ -17,7 +17,6 @@ from group import HERE, Group, Outcome, classpath, p99
 from loads import JAVA, PARALLEL, Incident
 
 from runner import setup
-from runner.scenarios import console
 
 TENANTS = 200
 # The tenant that imports or fails. `Members.java` knows it too.
@@ -30,15 +29,18 @@ OUTAGE = Incident(
     stream=(4,) * 4,
     partitions=4,
     has_ordering_key=True,
+)
+IMPORT = OUTAGE._replace(
+    title="one tenant imports 10,000 records into that group",
+    backlog=10_000,
     settings=("elastic.keepers=1",),
 )
-IMPORT = OUTAGE._replace(title="one tenant imports 10,000 records into that group", backlog=10_000)
 OUTAGE_SECONDS = 100
-# The operator suspends the tenant so long after the outage has begun.
-REACTION_SECONDS = 15
 # Waits count from so long after the start of an incident.
 COUNTED_FROM_SECONDS = 30
 WAIT_MAX_SECONDS = 5
+# In the outage they wait at most this fraction of their wait with Parallel Consumer.
+OF_PARALLEL_MAX = 0.5
 
 
 class Import(Group):
@@ -77,23 +79,13 @@ class Outage(Import):
         java, *arguments = super()._command(environment)
         return [java, f"-Doutage={self._flag}", *arguments]
 
-    def _brake(self, *words: str) -> None:
-        if self._side == NODE:
-            node = self._context.broker
-            options = ["--key", str(LOUD), "--admin", f"http://{node.host}:{node.port + 1}"]
-            console.run(self._context, "group", *words, self._topic, *options)
-
     def _act(self) -> None:
-        end = time.time() + OUTAGE_SECONDS
-        time.sleep(REACTION_SECONDS)
-        self._brake("suspend")
-        time.sleep(max(0, end - time.time()))
+        time.sleep(OUTAGE_SECONDS)
         self._flag.unlink()
-        self._brake("continue")
 
 
 def print_table(environment: setup.Environment) -> None:
-    """Runs all cells at once, and prints them with the target."""
+    """Runs all cells at once, and prints them with the targets."""
     setup.ensure(environment, {"parallel-consumer"})
     javac = ["javac", "-proc:none", "-cp", classpath(environment, PARALLEL), "-d", environment.logs]
     subprocess.run([*javac, str(HERE.parent / "parallel" / "ParallelMember.java")], check=True)
@@ -117,9 +109,15 @@ def print_table(environment: setup.Environment) -> None:
         for index, figure in enumerate(figures):
             print(f"| {incident.title} | {figure} | {' | '.join(one.text(index) for one in row)} |")
     wait = max(row[0].seconds[0] for row in table.values())
-    verdict = "yes" if wait <= WAIT_MAX_SECONDS else "**no**"
+    node, _, parallel = table[OUTAGE]
+    fraction = node.seconds[0] / parallel.seconds[0]
+    targets = [
+        (f"through a node the others wait at most {WAIT_MAX_SECONDS} s", wait, WAIT_MAX_SECONDS),
+        (f"in the outage, at most {OF_PARALLEL_MAX} of Parallel Consumer's wait", fraction, OF_PARALLEL_MAX),
+    ]
     print("\n| target | measured | met |\n|---|---|---|")
-    print(f"| through a node the others wait at most {WAIT_MAX_SECONDS} s | {wait:.2f} | {verdict} |")
+    for target, measured, limit in targets:
+        print(f"| {target} | {measured:.2f} | {'yes' if measured <= limit else '**no**'} |")
 
 
 if __name__ == "__main__":
