@@ -71,7 +71,8 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     } else {
         first_s + 150.0
     } + AFTERMATH_S;
-    let rate = draw.between(6.0, 16.0);
+    // Each retry fetches the whole backlog again, so few records in few batches keep a run short.
+    let rate = draw.between(2.0, 5.0) + 2.0 * busy;
     let others = steady(draw.partitions, end_s, rate, busy / rate);
     let mut streams = vec![others];
     for spell in &spells {
@@ -80,7 +81,7 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
     if trouble == Trouble::InBacklog {
         let records = 40.0 * draw.members as f64 / others.record_s;
         let from_s = first_s - draw.pick(&[0.0, 15.0]);
-        streams.push(burst(from_s, records.min(4_000.0) as usize, others.record_s));
+        streams.push(burst(from_s, records.min(1_500.0) as usize, others.record_s));
     }
     let failures = draw.failures(trouble, spells);
     let library = draw.pick(&[
@@ -125,6 +126,7 @@ pub(in crate::twins) fn application(seed: u64) -> Application {
             [Spell { from_s, to_s, .. }] if to_s.is_finite() => vec![Incident { from_s, to_s }],
             _ => Vec::new(),
         },
+        send_interval_s: draw.pick(&[0.5, 1.0, 1.0]),
         failures: Some(failures),
         ..group(seed, draw.members, draw.partitions, streams)
     }
@@ -196,8 +198,8 @@ impl Draw {
     /// Draws the records of a failing key. They cost as much as those of `others`.
     fn stream_of(&mut self, key: u32, spell: Spell, trouble: Trouble, others: Stream) -> Stream {
         let rate = match trouble {
-            Trouble::Tenant => self.between(1.0, 3.0),
-            _ => self.magnitude(0.3, 1.0),
+            Trouble::Tenant => self.between(1.0, 2.0),
+            _ => self.magnitude(0.2, 0.6),
         };
         let from_s = if trouble == Trouble::GivingUp || self.rng.percent(50) {
             spell.from_s
@@ -225,6 +227,8 @@ impl Draw {
         let [first_s, longest_s] = self.pick(&[
             [0.1, 0.1],
             [0.5, 0.5],
+            [0.5, 0.5],
+            [1.0, 1.0],
             [0.5, 0.5],
             [1.0, 1.0],
             [1.0, 1.0],

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Verdict, handover_s};
-use crate::twins::application::{Application, Arrivals, Commit};
+use crate::twins::application::{Application, Arrivals, Commit, Keys};
 use crate::twins::failing::{EarlyCommit, Failures, GiveUp, Spell};
 use crate::twins::history::History;
 use crate::twins::input::Record;
@@ -111,7 +111,9 @@ impl FailingTwins<'_> {
             .streams
             .iter()
             .map(|stream| match stream.arrivals {
-                Arrivals::Burst(records) => records as f64 * stream.record_s / STEP_ASIDE_S,
+                Arrivals::Burst(_) if matches!(stream.keys, Keys::One(_)) => 0.0,
+                // Other keys would wait behind their backlog without any failure.
+                Arrivals::Burst(_) => f64::INFINITY,
                 Arrivals::Flow { last_rate, .. } => last_rate * stream.record_s,
             });
         busy.sum::<f64>() <= BUSY_MAX * (self.application.members - 1) as f64
