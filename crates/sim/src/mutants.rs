@@ -10,6 +10,7 @@ use anabranch_core::cursor::Fault;
 use crate::broker::Mutant;
 use crate::focus::Focus;
 use crate::plan::{Backend, Keys, Layout, Plan, tenants};
+use crate::twins::FailingMutant;
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
@@ -58,6 +59,23 @@ impl std::fmt::Debug for Rule {
         match self {
             Self::Split(fault) => fault.fmt(f),
             Self::Upstream(mutant, _) => mutant.fmt(f),
+        }
+    }
+}
+
+/// What the oracles have found in one seed.
+struct Finding {
+    /// 0 in twin runs.
+    steps: u64,
+    /// The invariant that was violated.
+    invariant: Option<&'static str>,
+}
+
+impl From<Outcome> for Finding {
+    fn from(outcome: Outcome) -> Self {
+        Self {
+            steps: outcome.steps,
+            invariant: outcome.violation.map(|violation| violation.invariant),
         }
     }
 }
@@ -215,6 +233,9 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         Rule::Split(fault) => fault,
         Rule::Upstream(_, layout) => return draw(Backend::Upstream(layout)).broker.is_declared(),
     };
+    if let Some(mutant) = FailingMutant::of(fault) {
+        return mutant.can_show(seed);
+    }
     let plan = draw(Backend::Embedded);
     if let Some(focus) = focus_for(fault) {
         return plan.broker.focus == Some(focus);
@@ -253,17 +274,25 @@ fn can_show(rule: Rule, seed: u64) -> bool {
     is_of_kind && plan.broker.is_declared()
 }
 
-fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Outcome {
+fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Finding {
     match rule {
-        Rule::Split(fault) => Run::with_fault(seed, Keep::Nothing, is_broken.then_some(fault)).finish(),
+        Rule::Split(fault) if let Some(mutant) = FailingMutant::of(fault) => Finding {
+            steps: 0,
+            invariant: mutant.violation(seed, is_broken),
+        },
+        Rule::Split(fault) => Run::with_fault(seed, Keep::Nothing, is_broken.then_some(fault))
+            .finish()
+            .into(),
         Rule::Upstream(mutant, layout) => {
-            Run::upstream(seed, layout, Keep::Nothing, is_broken.then_some(mutant)).finish()
+            Run::upstream(seed, layout, Keep::Nothing, is_broken.then_some(mutant))
+                .finish()
+                .into()
         }
     }
 }
 
 /// Runs seeds with a fault until an oracle notices it. `run` runs one seed, with the fault or without.
-fn catch(fault: Rule, trial: &Trial<'_>, run: impl Fn(u64, Rule, bool) -> Outcome) -> (Caught, Effort) {
+fn catch(fault: Rule, trial: &Trial<'_>, run: impl Fn(u64, Rule, bool) -> Finding) -> (Caught, Effort) {
     let (mut seed, mut effort, mut first) = (trial.first, Effort::default(), Caught::Not);
     if matches!(fault, Rule::Split(fault) if OF_TENANTS.contains(&fault)) && seed < tenants::FIRST_SEED {
         seed += tenants::FIRST_SEED;
@@ -271,14 +300,14 @@ fn catch(fault: Rule, trial: &Trial<'_>, run: impl Fn(u64, Rule, bool) -> Outcom
     while effort.seeds < trial.seeds && (trial.is_counted || effort.caught == 0) {
         if can_show(fault, seed) {
             effort.seeds += 1;
-            let outcome = run(seed, fault, true);
-            effort.steps += outcome.steps;
+            let finding = run(seed, fault, true);
+            effort.steps += finding.steps;
             // A seed that fails without the fault says nothing about it.
-            let passes = || run(seed, fault, false).violation.is_none();
-            if let Some(violation) = outcome.violation.filter(|_| passes()) {
+            let passes = || run(seed, fault, false).invariant.is_none();
+            if let Some(invariant) = finding.invariant.filter(|_| passes()) {
                 effort.caught += 1;
                 if effort.caught == 1 {
-                    first = Caught::By(seed, violation.invariant.to_owned());
+                    first = Caught::By(seed, invariant.to_owned());
                 }
             }
         }
@@ -290,7 +319,6 @@ fn catch(fault: Rule, trial: &Trial<'_>, run: impl Fn(u64, Rule, bool) -> Outcom
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::Violation;
 
     #[test]
     fn a_name_that_no_mutant_has_is_no_success() {
@@ -319,11 +347,10 @@ mod tests {
             jobs: 1,
         };
         let rule = Rule::Split(Fault::SmallerId);
-        let passed = run_seed(1, rule, false);
         let is_caught = |fails_anyway: bool| {
-            let run = |_, _, is_broken: bool| Outcome {
-                violation: (fails_anyway || is_broken).then(|| Violation::new("a rule", String::new())),
-                ..passed.clone()
+            let run = |_, _, is_broken: bool| Finding {
+                steps: 1,
+                invariant: (fails_anyway || is_broken).then_some("a rule"),
             };
             matches!(catch(rule, &trial, run).0, Caught::By(..))
         };

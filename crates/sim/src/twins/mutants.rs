@@ -1,0 +1,65 @@
+//! The planted faults of failing keys, which only twin runs can show.
+
+use anabranch_core::cursor::Fault;
+
+use super::application::Application;
+use super::draw::failing::{Trouble, application};
+use super::input;
+use super::oracles::{Comparison, Oracle};
+use super::run::{Twin, run};
+
+/// A planted fault, the seeds of `--failing` in which it shows, and the oracle that must notice it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FailingMutant {
+    pub(super) fault: Fault,
+    trouble: Trouble,
+    oracle: Oracle,
+}
+
+impl FailingMutant {
+    pub(super) const ALL: [Self; 3] = [
+        Self {
+            fault: Fault::FailingKeyStays,
+            trouble: Trouble::OneKey,
+            oracle: Oracle::StepsAsideAtAll,
+        },
+        Self {
+            fault: Fault::OutageMovesKeys,
+            trouble: Trouble::Outage,
+            oracle: Oracle::AllKeysFail,
+        },
+        Self {
+            fault: Fault::TurnNeverEnds,
+            trouble: Trouble::BesideLastingKey,
+            oracle: Oracle::Recovers,
+        },
+    ];
+
+    /// Returns `None` for a fault that the fault simulator has to notice.
+    pub(crate) fn of(fault: Fault) -> Option<Self> {
+        Self::ALL.into_iter().find(|mutant| mutant.fault == fault)
+    }
+
+    pub(crate) fn can_show(self, seed: u64) -> bool {
+        Trouble::of(seed) == self.trouble
+    }
+
+    /// Runs both twins of a seed, with the fault or without. Returns the name of its oracle if that is violated, and
+    /// "aborted" if a twin ends in an error.
+    pub(crate) fn violation(self, seed: u64, is_planted: bool) -> Option<&'static str> {
+        let application = Application {
+            fault: is_planted.then_some(self.fault),
+            ..application(seed)
+        };
+        let records = input::records(&application);
+        let twins = [Twin::Off, Twin::Elastic].map(|twin| run(&application, &records, twin, false));
+        let [Ok((off, _)), Ok((elastic, _))] = twins else {
+            return Some("aborted");
+        };
+        let verdicts = Comparison::of(&application, &records, &off, &elastic).verdicts();
+        let is_violated = verdicts
+            .iter()
+            .any(|verdict| verdict.oracle == self.oracle && verdict.violation.is_some());
+        is_violated.then_some(self.oracle.name())
+    }
+}
