@@ -130,6 +130,8 @@ fn keepers_read_all_other_keys_while_a_loud_one_catches_up() {
 fn quiet_keys_with_a_backlog_get_all_members_but_one_until_they_have_caught_up() {
     let mut incident = Incident::new(&["t"], "uniform", &[9_000; 3], &["a", "b", "c", "d"]);
     incident.import = FIRST..FIRST + 9_000;
+    // The members here read without a Fetch, which would count as a pause.
+    incident.bench.topics.elastic.watchdog_fetch_ms = 600_000;
     incident.bench.topics.keepers = 1;
     poll(&mut incident.bench, &[]);
     // The keeper is a little faster than its records arrive, so its lag falls all the time.
