@@ -34,6 +34,7 @@ mod deferral;
 mod deleted_records;
 mod drill;
 mod estimates;
+pub(crate) mod expiring_keys;
 mod failing;
 mod history;
 mod keepers;

@@ -24,6 +24,7 @@ pub struct Sieve {
     /// Single records that are left out, in ascending order.
     skipped: Option<Arc<[Offset]>>,
     check: KeyCheck,
+    open_below: Offset,
 }
 
 impl Sieve {
@@ -37,6 +38,7 @@ impl Sieve {
             scheme: SlotScheme::Rule(SlotRule::ByBatch),
             skipped: None,
             check: KeyCheck::Off,
+            open_below: Offset::MIN,
         }
     }
 
@@ -71,6 +73,23 @@ impl Sieve {
     /// Returns whether no other slice has a slot, so that it may pass barriers. This visits the slots.
     pub fn has_all_slots(&self) -> bool {
         !self.from.contains(&NEVER)
+    }
+
+    /// Returns whether it has all slots, except perhaps some of these.
+    pub(crate) fn lacks_only(&self, slots: &SlotSet) -> bool {
+        let others = SlotSet::all().difference(slots);
+        let mut runs = others.runs().into_iter();
+        runs.all(|(first, last)| !self.from[first.index()..=last.index()].contains(&NEVER))
+    }
+
+    /// Declares that the slots which it lacks have no record left below an offset.
+    pub fn pass_barriers_below(&mut self, offset: Offset) {
+        self.open_below = offset;
+    }
+
+    /// Returns that offset, for [`Barrier::is_open_below`](crate::ordering::Barrier::is_open_below).
+    pub fn open_below(&self) -> Offset {
+        self.open_below
     }
 
     /// Returns the slot in which a batch counts that cannot be opened, if it would be `slot` at `offset`.

@@ -403,9 +403,9 @@ fn print_released(
 }
 
 fn unlock(connection: &Connection, kafka: &Admin, group: &str, format: Format) -> Outcome {
-    let unlocked = connection.unlock_group(group)?;
+    let mut unlocked = connection.unlock_group(group)?;
     if unlocked.has_brakes {
-        super::expired_offsets::raise(kafka, group, format);
+        super::expired_offsets::raise(kafka, group, &mut unlocked, format);
     }
     print_unlocked(group, &unlocked, format)
 }

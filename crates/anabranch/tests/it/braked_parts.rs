@@ -1,6 +1,7 @@
 //! `group suspend`, `continue` and `limit` for a key, a topic or a partition, and the commands that would lift such a brake.
 
 mod one_key;
+mod retention;
 
 use std::path::PathBuf;
 use std::thread::{scope, sleep};
@@ -16,6 +17,14 @@ use crate::support::{Process, Run, run_with, serve};
 
 /// The first two have the same slot.
 const KEYS: [&str; 4] = ["t002", "t166", "acme", "t001"];
+
+/// Retention deletes nothing within a test, however short it is.
+const SETTINGS: [&str; 4] = [
+    "--set",
+    "elastic.mode=off",
+    "--set",
+    "log.retention.check.interval.ms=3600000",
+];
 
 /// An enabled group `g` with an offset in `jobs`, whose members read only when the test lets them.
 struct Tenants {
@@ -50,7 +59,7 @@ fn has(text: &str, part: &str) {
 impl Tenants {
     fn start(at_node: bool) -> Self {
         let data = TempDir::new().unwrap();
-        let (process, started) = serve(&data.path().join("log"), &["--set", "elastic.mode=off"]);
+        let (process, started) = serve(&data.path().join("log"), &SETTINGS);
         let mut tenants = Self {
             broker: address(&started),
             kafka: address(&started),
@@ -132,7 +141,10 @@ impl Tenants {
             for member in &mut self.members {
                 let must_revoke = member.beat().unwrap() == Told::GiveUp;
                 let read = member.read(1 << 20, Duration::from_millis(10), |offset, record| {
-                    Some((offset, String::from_utf8_lossy(record.key?).into_owned()))
+                    Some((
+                        offset,
+                        String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned(),
+                    ))
                 });
                 for (offset, key) in read.unwrap() {
                     member.done(offset);

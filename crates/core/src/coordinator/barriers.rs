@@ -5,7 +5,7 @@ use super::pauses::Initiator;
 use super::round::Round;
 use crate::cursor::{Cursor, SliceId};
 use crate::elastic::Snapshot;
-use crate::elastic::delivery::TopicMessages;
+use crate::elastic::delivery::{SuspendedKeys, TopicMessages};
 use crate::elastic::enabled::is_enabled;
 use crate::elastic::measurements::Audience;
 use crate::elastic::slot_schemes::{key_check, slot_scheme};
@@ -65,8 +65,8 @@ impl Coordinator {
         barriers.ahead_of_slices(self.model().view(group), key)
     }
 
-    /// Iterates over the partitions in which all keys have to wait at a barrier, because no member can get all slots while a
-    /// key is suspended.
+    /// Iterates over the partitions in which all keys have to wait at a barrier, because a suspended key may have records
+    /// before it.
     pub fn barriers_beside_suspended_keys<'a>(
         &'a self,
         group: &'a str,
@@ -76,7 +76,10 @@ impl Coordinator {
         let splits = view
             .split_cursors()
             .filter(move |_| view.brakes().suspends_keys());
-        splits.filter_map(move |(tp, _)| Some((tp, barriers.ahead_of_slices(view, tp)?)))
+        let ahead = splits.filter_map(move |(tp, _)| Some((tp, barriers.ahead_of_slices(view, tp)?)));
+        ahead.filter(move |(tp, barrier)| {
+            SuspendedKeys::of(view, &self.elastic().ownership, *tp).is_none_or(|keys| !keys.are_past(barrier))
+        })
     }
 
     /// Returns whether a count needs [`crate::group::Counts::first_barriers`]: it may lead to a split of a partition that

@@ -203,6 +203,10 @@ faults! {
         UnequalSlotsJoined,
         /// While a key is suspended, a partition without a commit is split at the end of its log.
         SuspendedRecordPassed,
+        /// A slice passes a barrier before which a suspended key has records left.
+        SuspendedKeyOvertaken,
+        /// The other keys wait at a barrier although the suspended keys are past it, and so expire with them.
+        BarrierOutlastsKey,
         /// The layout for keys gives loud slots to the keepers.
         LoudSlotsMixed,
         /// The layout for keys never ends.

@@ -84,6 +84,7 @@ pub use step::{Effects, Notice};
 pub use topics::{TopicView, Topics};
 pub use topics_read::TopicsRead;
 
+pub use crate::coordinator::expiring_keys::{BlockedPartition, expiring_age};
 pub use crate::coordinator::key_reset::{KeyNotReset, KeyPosition, KeyScope};
 pub use crate::coordinator::{Coordinator, PlanningPass};
 

@@ -29,6 +29,12 @@ pub struct Barrier {
 }
 
 impl Barrier {
+    /// Returns whether a slice passes it, if the slots that the slice lacks have no record left below an offset. A batch that
+    /// cannot be opened would bring their records with it.
+    pub fn is_open_below(&self, offset: Offset) -> bool {
+        self.cause != BarrierCause::Unopened && self.offsets.end <= offset
+    }
+
     /// Makes `span` reach to the end of a later barrier, or sets it to that one.
     pub fn extend(span: &mut Option<Self>, later: Self) {
         let Some(span) = span else {

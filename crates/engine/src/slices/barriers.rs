@@ -134,16 +134,21 @@ fn cause_of(record: &Record<'_>, key: Option<&OrderingKey>) -> Option<BarrierCau
 }
 
 impl Opened {
-    /// Returns the first barrier to a slice from `from` on. A skipped record is none, since no member gets it.
+    /// Returns the first barrier from `from` on that stops a slice which lacks some slots. A skipped record is none, since
+    /// no member gets it.
     pub(super) fn first_barrier_to(&self, sieve: &Sieve, mut from: Offset) -> Option<Barrier> {
         loop {
             let key = sieve.scheme().ordering_key();
             let barrier = self.first_barrier(from, key, |cause| sieve.check().stops_at(cause))?;
-            if barrier.offsets.end <= from || !barrier.offsets.clone().all(|offset| sieve.is_skipped(offset))
-            {
+            if barrier.offsets.end <= from {
+                return Some(barrier);
+            } else if barrier.is_open_below(sieve.open_below()) {
+                from = sieve.open_below();
+            } else if barrier.offsets.clone().all(|offset| sieve.is_skipped(offset)) {
+                from = barrier.offsets.end;
+            } else {
                 return Some(barrier);
             }
-            from = barrier.offsets.end;
         }
     }
 

@@ -79,7 +79,7 @@ pub struct SliceRead {
     pub stop: Stop,
     /// The barrier at which it has stopped.
     pub barrier: Option<Barrier>,
-    /// The offsets that may have barriers among its records, if the slice has all slots.
+    /// The offsets that may have barriers among its records, if the slice may pass them.
     pub passed: Option<Barrier>,
     /// Bytes of the stored batches that were looked at, whichever slices their records are in.
     pub log_bytes: usize,
@@ -205,22 +205,26 @@ impl<'a> Answer<'a> {
         let Some(span) = batch.spans.within(from..self.end, sieve.check()) else {
             return self.take(batch);
         };
-        if *self.has_all_slots.get_or_insert_with(|| sieve.has_all_slots()) {
-            let earlier = self.records.len();
+        let earlier = self.records.len();
+        let open_below = if *self.has_all_slots.get_or_insert_with(|| sieve.has_all_slots()) {
             self.take(batch);
-            if self.records.len() > earlier
-                && let Some(taken) = batch
-                    .spans
-                    .within(span.offsets.start..self.last_end.min(self.end), sieve.check())
-            {
-                Barrier::extend(&mut self.passed, taken);
+            Offset::MAX
+        } else {
+            match batch.first_barrier_to(sieve, from) {
+                Some(barrier) if barrier.offsets.start < self.end => self.stop_at(batch, barrier),
+                Some(_) | None => self.take(batch),
             }
-            return;
-        }
-        let first = batch.first_barrier_to(sieve, from);
-        let Some(barrier) = first.filter(|barrier| barrier.offsets.start < self.end) else {
-            return self.take(batch);
+            sieve.open_below()
         };
+        let taken = span.offsets.start..self.last_end.min(self.end).min(open_below);
+        if self.records.len() > earlier
+            && let Some(taken) = batch.spans.within(taken, sieve.check())
+        {
+            Barrier::extend(&mut self.passed, taken);
+        }
+    }
+
+    fn stop_at(&mut self, batch: &Opened, barrier: Barrier) {
         self.end = barrier.offsets.start;
         if let Content::Records(index) = &batch.content {
             self.select(index, batch.codec);

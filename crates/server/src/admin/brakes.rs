@@ -7,9 +7,11 @@
 //! - `sample` finds out whether records have those keys, and which other keys a brake would hit.
 //! - `missing` finds out what may be meant by a key that none has, and `objections` words both results.
 //! - `ends` ends a suspension whose time is over, and `key_reset` moves a suspended key.
+//! - `expiry` gives up a suspended key's oldest records if all other keys wait for them.
 //! - `viewer` decides who learns the names of keys.
 
 pub(crate) mod ends;
+pub(crate) mod expiry;
 mod key_reset;
 mod missing;
 mod objections;

@@ -138,6 +138,10 @@ impl Sockets {
         ));
         tasks.push(until_drained(
             broker,
+            crate::admin::brakes::expiry::run(Arc::clone(broker)),
+        ));
+        tasks.push(until_drained(
+            broker,
             enabling_log::run(admin.clone(), Arc::clone(broker)),
         ));
         if let Some((socket, tls)) = self.http_listener() {

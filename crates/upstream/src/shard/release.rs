@@ -5,6 +5,7 @@
 //! They join again through the node once Kafka has the offsets. A *forced* release removes them at once, and forgets the
 //! splits when Kafka has their lowest offsets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -292,6 +293,8 @@ pub struct Unlocked {
     pub slice_commits: Vec<SliceCommit>,
     /// Whether the group has a suspension or a rate limit, which Kafka does not keep up.
     pub has_brakes: bool,
+    /// Where the keys resume that are not suspended, by topic and partition. It has only partitions with suspended keys.
+    pub other_keys_from: BTreeMap<(String, i32), Offset>,
 }
 
 /// Removes a group's placeholder from Kafka while no node of its deployment runs.
@@ -328,6 +331,7 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
             repeats: Ok(Vec::new()),
             slice_commits,
             has_brakes: false,
+            other_keys_from: BTreeMap::new(),
         });
     };
     if let Some((_, member)) = lock {
@@ -344,6 +348,8 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
     let state = stored_state(cluster, deployment, index, group).await;
     let brakes = state.as_ref().map(|state| state.node().groups().brakes(group));
     let has_brakes = brakes.is_ok_and(|brakes| brakes.suspends_any() || brakes.limits_any());
+    let other_keys_from = state.as_ref().map(|state| other_keys_from(state.node(), group));
+    let other_keys_from = other_keys_from.unwrap_or_default();
     let repeats = state.map(|state| {
         let (node, groups) = (state.node(), state.node().groups());
         let keys = groups
@@ -372,7 +378,18 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
         repeats,
         slice_commits,
         has_brakes,
+        other_keys_from,
     })
+}
+
+fn other_keys_from(node: &Node, group: &str) -> BTreeMap<(String, i32), Offset> {
+    let groups = node.groups();
+    let found = groups.groups().get(group).into_iter();
+    let keys = found.flat_map(|state| state.cursors.keys());
+    BTreeMap::from_iter(keys.filter_map(|&key @ (topic, partition)| {
+        let offset = groups.lowest_beside_suspended_keys(group, key)?;
+        Some(((node.topic_by_id(topic)?.name.clone(), partition), offset))
+    }))
 }
 
 /// Fails with this remedy if a node of a deployment runs.

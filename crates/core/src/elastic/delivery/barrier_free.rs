@@ -6,12 +6,13 @@
 
 use std::ops::Range;
 
-use crate::cursor::{Chain, Divided, Live, ReadPlan};
+use crate::cursor::{Chain, Divided, Live, ReadPlan, Slice};
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
 use crate::limits::SERVED_CEILING_STEP;
 use crate::ordering::Deferral;
+use crate::slots::SlotSet;
 
 /// The ranges of each split partition that are known to have no barrier. They are few, since each begins at a lowest position.
 #[derive(Debug, Default)]
@@ -46,14 +47,15 @@ impl BarrierFree {
         let boundary = split.deferral().map(Deferral::boundary);
         let new_side = boundary.filter(|boundary| sieve.start() >= *boundary);
         let passed = split.chain(plan.chain).and_then(end_of_whole_slice);
-        let from = new_side.into_iter().chain(passed);
+        let from = new_side.into_iter().chain(passed).chain([sieve.open_below()]);
         let from = from.fold(split.outside_offset(live), Offset::max);
         let end = plan.scan_from.max(sieve.start()).min(sieve.records_end());
         let ranges = self.partitions.get(group, tp).into_iter().flatten();
         let known = ranges.filter(|range| range.start <= from);
         let mut start = known.fold(from, |start, range| start.max(range.end));
         if start < end {
-            start = start.max(delivered_end(split, boundary.filter(|_| new_side.is_none())));
+            let boundary = boundary.filter(|_| new_side.is_none());
+            start = start.max(delivered_end(split, live, from, boundary));
         }
         Some(BarrierSearch {
             from,
@@ -98,16 +100,24 @@ fn end_of_whole_slice(chain: &Chain) -> Option<Offset> {
     whole.filter_map(|slice| slice.to).max()
 }
 
-/// Returns an offset up to which a slice without all slots has certainly delivered records, so that no barrier lies before
-/// it. The ceilings are durable, and spare a restart the search of a long backlog. Only slices that begin below `boundary` count.
-fn delivered_end(split: &Divided, boundary: Option<Offset>) -> Offset {
+/// Returns an offset up to which a slice without all slots has certainly delivered records, so that no barrier lies between
+/// `from` and it. The ceilings are durable, and spare a restart the search of a long backlog. Only slices that begin below
+/// `boundary` count.
+fn delivered_end(split: &Divided, live: &Live, from: Offset, boundary: Option<Offset>) -> Offset {
+    let own = split.slot_scheme().own_slots().into_iter();
+    let own = SlotSet::from_iter(own.flat_map(|own| own.iter()).map(|(_, slot)| slot));
+    // A slice that lacks only suspended keys passes the barriers before their position.
+    let may_have_passed = |slice: &Slice| {
+        let lacking = SlotSet::all().difference(&slice.pieces.slots());
+        lacking.is_empty()
+            || (lacking.is_subset(&own) && split.resume(live).restricted(&lacking).lowest() > Some(from))
+    };
     let chains = split
         .chains()
         .filter(|(_, chain)| end_of_whole_slice(chain).is_none());
     let slices = chains.flat_map(|(_, chain)| chain.slices());
     let slices = slices.filter(|slice| {
-        !slice.pieces.slots().is_all()
-            && boundary.is_none_or(|boundary| slice.pieces.lowest() < Some(boundary))
+        !may_have_passed(slice) && boundary.is_none_or(|boundary| slice.pieces.lowest() < Some(boundary))
     });
     let ends = slices.filter_map(|slice| Some(slice.ceiling?.saturating_sub_unsigned(SERVED_CEILING_STEP)));
     ends.max().unwrap_or(0)

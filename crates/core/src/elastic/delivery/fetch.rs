@@ -1,7 +1,7 @@
 //! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
 
 use super::slow_records::Portion;
-use super::{BarrierSearch, Delivery, Limiter};
+use super::{BarrierSearch, Delivery, Limiter, SuspendedKeys};
 use crate::cursor::{
     Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
@@ -93,6 +93,9 @@ impl Delivery {
             if let Some(skipped) = group.skipped(tp) {
                 // The search for barriers begins at the group's lowest position, which may be far before the read.
                 plan.sieve.leave_out(skipped.iter().copied());
+            }
+            if let Some(keys) = SuspendedKeys::of(group, ownership, tp) {
+                keys.open(&mut plan.sieve);
             }
             self.bounded(group, tp, (split, live), plan)
         })

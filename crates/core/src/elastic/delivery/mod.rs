@@ -48,6 +48,7 @@ pub(super) mod span;
 mod verdict;
 
 pub use barrier_free::BarrierSearch;
+pub(crate) use barriers::SuspendedKeys;
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
 pub(crate) use deleted_records::{deleted_records, note_out_of_range, pass_deleted, save_searched};

@@ -135,7 +135,14 @@ impl Ownership {
         }
     }
 
-    fn add_loss(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, records: u64, why: &str) {
+    /// Counts and logs lost records. `why` is a clause.
+    pub(crate) fn add_loss(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        records: u64,
+        why: &str,
+    ) {
         if let Some(topic) = group.topics().by_id(tp.0).filter(|_| records > 0) {
             let total = self
                 .losses

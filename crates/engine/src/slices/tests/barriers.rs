@@ -5,6 +5,7 @@ use anabranch_core::ordering::{Barrier, BarrierCause, KeyCheck, MessageType, Ord
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::batch::{BatchBuilder, Compression};
+use anabranch_wire::slot::slot_of_key;
 
 use super::fake::{Fake, ID, LOG, share, sieve};
 use super::{ReadLimits, ScanCache, SliceQuery, SliceRead, Stop, first_barriers, read_slice, recall};
@@ -111,6 +112,28 @@ fn only_a_slice_with_all_slots_passes_a_record_without_a_key() {
         BYTES,
     );
     assert_eq!(recalled.unwrap().barriers, whole.passed);
+}
+
+#[test]
+fn a_slice_passes_the_barriers_before_which_the_other_slots_have_nothing_left() {
+    let mut fake = Fake::new();
+    fake.push(Compression::Lz4, 10, &["a", "", "b", "", "c", "", "d"]);
+    fake.push_unreadable();
+    let mut slots = SlotSet::all();
+    slots.remove(slot_of_key(b"acme"));
+    for (open_below, passed, stop) in [
+        (1, None, 1),
+        (2, Some(1..2), 3),
+        (5, Some(1..5), 5),
+        (99, Some(1..6), 7),
+    ] {
+        let mut sieve = slice(&slots, &SlotScheme::BY_KEY, on(&[]));
+        sieve.pass_barriers_below(open_below);
+        let read = read(&fake, &sieve, 0);
+        assert!(read.records.iter().map(|(offset, _)| *offset).eq(0..stop));
+        assert_eq!(read.barrier.map(|barrier| barrier.offsets.start), Some(stop));
+        assert_eq!(read.passed.map(|span| span.offsets), passed);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! All holders revoke, whatever the handover: a slice that lacks some slots never passes the barrier, so it has to go.
 
-use super::{Barriers, PartitionBarriers, refusal};
+use super::{Barriers, PartitionBarriers, SuspendedKeys, refusal};
 use crate::cursor::{ChainState, ChainView};
 use crate::elastic::gate::{Permitted, Reassignment};
 use crate::elastic::ownership::Ownership;
@@ -14,7 +14,7 @@ use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::ids::Offset;
 use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
-use crate::ordering::BarrierCause;
+use crate::ordering::{Barrier, BarrierCause};
 
 /// Slices wait so many milliseconds at a new Protobuf message before they merge: the server may approve it.
 const APPROVAL_MS: u64 = 3_000;
@@ -46,10 +46,14 @@ impl Barriers {
             chains.retain(|chain| chain.state == ChainState::Held);
             let unowned = split.grantable(live).lowest();
             let waited_ms = state.review_progress(&chains, unowned, stall_ms, snapshot.now.mono_ms);
+            // Otherwise the merged slice could not pass either, since it lacks their slots.
+            let are_keys_past = || {
+                let found = SuspendedKeys::of(group, ownership, tp).zip(state.first_reached());
+                found.is_some_and(|(keys, barrier)| keys.are_past(barrier))
+            };
             if let Some(waited_ms) = waited_ms
                 && !ownership.is_in_switchover(group.id, tp.0)
-                // Without the slot of a suspended key, the merged slice could not pass either.
-                && !group.brakes().suspends_keys()
+                && (!group.brakes().suspends_keys() || are_keys_past())
                 && chains
                     .iter()
                     .all(|chain| state.may_revoke(snapshot, tp, chain, waited_ms))
@@ -94,6 +98,11 @@ impl Barriers {
 }
 
 impl PartitionBarriers {
+    fn first_reached(&self) -> Option<&Barrier> {
+        let barriers = self.waiting.values().map(|wait| &wait.barrier);
+        barriers.min_by_key(|barrier| barrier.offsets.start)
+    }
+
     /// Returns for how many milliseconds a merge has been due: all records before the barrier are committed, or they are
     /// delivered and commits have stopped. Clients fetch far ahead, so the deliveries alone say little.
     fn review_progress(
@@ -104,8 +113,7 @@ impl PartitionBarriers {
         now_ms: u64,
     ) -> Option<u64> {
         let before = self.progress.take();
-        let barriers = self.waiting.values().map(|wait| &wait.barrier);
-        let barrier = barriers.min_by_key(|barrier| barrier.offsets.start)?;
+        let barrier = self.first_reached()?.clone();
         let end = barrier.offsets.start;
         let position = |chain: &ChainView| chain.undone_from.map_or(end, |from| from.min(end));
         let transits = chains.iter().flat_map(|chain| &chain.transits);

@@ -11,6 +11,7 @@
 //! hears of barriers from fetches and from the planner's counts, so a restart loses nothing.
 
 mod merge;
+mod suspended;
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ use crate::group::state::Sharing;
 use crate::ids::TopicId;
 use crate::limits::BARRIER_WORK_MS;
 use crate::ordering::{Barrier, BarrierCause, KeyCheck, SlotScheme};
+pub(crate) use suspended::SuspendedKeys;
 
 /// The barriers of all groups. Moments are monotonic milliseconds.
 #[derive(Debug, Default)]
@@ -201,14 +203,27 @@ impl Barriers {
                     && !is_skipped(view, tp, barrier)
                     && barrier.offsets.start < topics.log_end(tp.0, tp.1)
             };
+            let suspended = SuspendedKeys::of(view, ownership, tp);
             // A client may commit a record when it begins it, so only a later commit shows that a barrier is done.
-            state
-                .next
-                .take_if(|next| !holds(next) || next.offsets.end < lowest);
+            let is_done = |barrier: &Barrier| {
+                barrier.offsets.end < lowest
+                    || (suspended.as_ref().is_some_and(|keys| keys.are_past(barrier))
+                        && Some(barrier.offsets.end) < SuspendedKeys::lowest_of_others(view, ownership, tp))
+            };
+            let passes = |chain: SliceId, barrier: &Barrier| {
+                let chain = view.split_cursor(tp).and_then(|split| split.chain(chain));
+                let found = suspended.as_ref().zip(chain);
+                found.is_some_and(|(keys, chain)| keys.let_pass(&chain.tail().pieces.slots(), barrier))
+            };
+            state.next.take_if(|next| !holds(next) || is_done(next));
             state.has_merged &= state.next.is_some();
             state.hold.take_if(|hold| !check.stops_at(&hold.cause));
             state.waiting.retain(|chain, wait| {
-                is_read(view, tp, *chain) && holds(&wait.barrier) && start < wait.barrier.offsets.end
+                let barrier = &wait.barrier;
+                is_read(view, tp, *chain)
+                    && holds(barrier)
+                    && start < barrier.offsets.end
+                    && !passes(*chain, barrier)
             });
             for (_, barrier) in found.iter().filter(|(of, _)| *of == tp) {
                 state.learn(barrier);
