@@ -35,7 +35,9 @@ const UPSTREAM: [Mutant; 13] = [
 const MOVES: [Mutant; 2] = [Mutant::ServedWhileLeaving, Mutant::ArrivalNotDurable];
 
 /// They are tried on the seeds of `--tenants`.
-const OF_TENANTS: [Fault; 8] = [
+const OF_TENANTS: [Fault; 10] = [
+    Fault::SuspendedKeyOvertaken,
+    Fault::BarrierOutlastsKey,
     Fault::NeighbourHeld,
     Fault::UnequalSlotsJoined,
     Fault::StoppedBeforeRevoked,
@@ -264,6 +266,9 @@ fn can_show(rule: Rule, seed: u64) -> bool {
         | Fault::KeeperNotAwaited => return plan.broker.deferring.is_some(),
         Fault::StoppedBeforeRevoked | Fault::HeldSlotGranted | Fault::SuspendedRecordPassed => {
             return plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_brakes);
+        }
+        Fault::SuspendedKeyOvertaken | Fault::BarrierOutlastsKey => {
+            plan.keys == Keys::Barriers && plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_brakes)
         }
         Fault::LoudSlotsMixed => plan.groups.iter().any(|group| group.backlog_until_ms.is_some()),
         Fault::KeepersWithoutLoudKey => return plan.broker.tenancy.is_some_and(|tenancy| tenancy.has_twins),

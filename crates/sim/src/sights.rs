@@ -255,6 +255,7 @@ sights! {
     OwnSlotReturned: "a key gave its own slot back",
     KeyDiscarded: "a reset of a key skipped some of its records",
     KeyReplayed: "a reset of a key repeated some of its records",
+    KeyGivenUp: "a suspended key's records were given up before retention, for the keys that waited at a barrier",
     KeyLimited: "an operator limited a key",
     PartitionLimited: "an operator limited a topic or partition",
     KeyFailed: "a member retried a record of a failing key",

@@ -14,6 +14,7 @@ pub mod brakes;
 mod chores;
 mod cleaning;
 pub mod deferring;
+mod expiry;
 mod fetch;
 mod group_time;
 mod groups;

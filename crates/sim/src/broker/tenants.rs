@@ -50,7 +50,7 @@ pub struct Tenancy {
     pub(crate) has_keepers: bool,
     /// Whether the operator sets brakes.
     pub(crate) has_brakes: bool,
-    /// Whether the operator also resets suspended keys.
+    /// Whether the operator also resets suspended keys, and retention nears their records.
     pub(crate) resets_keys: bool,
     /// Whether suspensions outlast the faults, until all other records are processed.
     pub(crate) holds_suspensions: bool,
@@ -101,6 +101,9 @@ impl Process {
         let groups = self.groups_with_tenants();
         for group in &groups {
             self.lift_brakes(ctx, group);
+            if tenancy.resets_keys {
+                self.near_retention(ctx, group);
+            }
             self.show_tenants(ctx, group);
         }
         // The groups get their ordering key before the first topic, and a brake on a key would keep them from it.

@@ -72,10 +72,14 @@ impl Oracles {
     }
 
     /// Checks the log offsets of records that have come with a batch that cannot be opened, although their slots are beyond
-    /// them. Only a seek takes a slot there.
+    /// them. Only a seek or the reset of a key takes a slot there.
     pub(super) fn check_unfiltered(&mut self, key: &Key, offsets: &[i64]) -> Verdict {
         let sought_past = self.work.sought_past.get(key);
         for offset in offsets {
+            if self.tenants.was_reset_across(key, *offset) {
+                self.exemptions.note(Exemption::BatchAfterKeyReset);
+                continue;
+            }
             if sought_past.is_none_or(|all| !all.contains(offset)) {
                 let detail =
                     format!("{key:?}: the record at {offset} comes again, and no member has sought past it");

@@ -71,6 +71,7 @@ exemptions! {
     SeekToEnd(2.4, 1.4): "a seek to the end skipped records of a slice: the membership had changed",
     SeekToEndAsReset(0.1, 0.4): "a seek to the end skipped records of a slice: the member's position was deleted",
     BatchAfterSeek(0.2, 0.4): "a record came again with its batch, which cannot be opened: a member had sought past it in a slice",
+    BatchAfterKeyReset(0.0, 0.0): "a record came with its batch, which cannot be opened: a suspended key had been moved across that batch",
     BeginningOnNewConnection(0.5, 0.8): "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
     StoredOffsetBesideSlices(0.3, 0.8): "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",
     RemovedMember(8.9, 5.6): "a record was not checked for its owner: its member had been removed",

@@ -1,12 +1,14 @@
 //! A key gets an own slot, and gives it back, without a change of any record's fate. A reset of the key changes
 //! that of its own records alone.
 
+use std::ops::Range;
+
 use anabranch_core::cursor::{Cursor, CursorChange, Edit, Live};
 
 use super::Violation;
 use super::commits::Key;
 use super::placement::Placement;
-use super::truth::{Records, Truth};
+use super::truth::{Barrier, Records, Truth};
 use super::watch::Watch;
 use crate::record;
 use crate::sights::Sight;
@@ -16,6 +18,14 @@ pub const UNCHANGED: &str = "giving a key an own slot, and taking it back, leave
 /// The sentence about resets.
 pub const ONLY_KEY: &str =
     "a reset of a key follows a command, and skips or repeats no record of another key";
+
+/// Iterates over the records of the batches that cannot be opened, and reach into a range of offsets.
+fn unopened(records: &Records, offsets: Range<i64>) -> impl Iterator<Item = i64> + '_ {
+    let is_unopened = |offset: &i64| records.barriers().get(offset) == Some(&Barrier::Unopened);
+    let earlier = (0..=offsets.start).rev().take_while(is_unopened);
+    let later = (offsets.end - 1..).take_while(is_unopened);
+    earlier.chain(offsets.filter(is_unopened)).chain(later)
+}
 
 impl Watch<'_> {
     /// Checks a durable edit that changes only an own slot of a cursor. `truth` still has the slots from before it. Returns
@@ -42,6 +52,11 @@ impl Watch<'_> {
                 let owner = owner.filter(|(value, _)| self.tenants.has_reset(key, value, *from));
                 let detail = || format!("{key:?}: nobody has reset slot {} to {from}", slot.get());
                 let (value, _) = owner.ok_or_else(|| Violation::new(ONLY_KEY, detail()))?;
+                let before = self.progress.resume(key, *slot).unwrap_or(*from);
+                let records = truth.of(key.1).into_iter();
+                let crossed =
+                    records.flat_map(|records| unopened(records, before.min(*from)..before.max(*from)));
+                self.tenants.reset_across(key, crossed);
                 Some((value.as_slice(), *from))
             }
             _ => return Ok(false),
@@ -63,6 +78,7 @@ impl Watch<'_> {
             }
             if was_left && !is_left {
                 self.delivery.processed(key, offset, offset + 1);
+                self.replays.delivered(key, offset);
                 self.sights.push(Sight::KeyDiscarded);
             } else if is_left && !was_left {
                 self.sights.push(Sight::KeyReplayed);

@@ -32,6 +32,7 @@ const TENANTS: &[Raised] = &[
     Raised(Exemption::MoveForBrake, 1.5, 3.7),
     Raised(Exemption::WaitBesideSuspendedKey, 4.7, 3.7),
     Raised(Exemption::ReaderBesideSuspendedKey, 1.5, 3.7),
+    Raised(Exemption::BatchAfterKeyReset, 2.4, 3.7),
     Raised(Exemption::SliceFell, 15.4, 11.0),
     Raised(Exemption::SplitFell, 10.0, 4.1),
     Raised(Exemption::OffsetAtLogStart, 63.5, 43.0),

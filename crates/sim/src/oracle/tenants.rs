@@ -1,11 +1,13 @@
 //! Brakes on keys and partitions hold, and hold nothing else up. Keepers are apart from loud keys, and the layout ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use anabranch_core::group::{Part, PartBrake};
 use anabranch_core::node::Node;
 
 use super::commits::Key;
+use super::truth::Barrier;
 use super::{Oracles, Verdict, Violation, watch};
 use crate::record;
 
@@ -69,6 +71,8 @@ pub struct Tenants {
     commanded_ms: BTreeMap<String, u64>,
     /// The resets of keys that the operator has asked for: the partition, the key and the offset.
     resets: BTreeSet<(Key, Vec<u8>, i64)>,
+    /// The records of batches that cannot be opened, across which a key was reset.
+    crossed: BTreeMap<Key, BTreeSet<i64>>,
     statuses: BTreeMap<String, Status>,
     /// Since when each group has had a member with both kinds of slots, in milliseconds since the start of the run.
     mixing_since_ms: BTreeMap<String, u64>,
@@ -100,7 +104,8 @@ impl Tenants {
         }
     }
 
-    /// Notes a command that resets a key in a partition. It need not become durable.
+    /// Notes a command that resets a key in a partition, or that retention nears a suspended key's records below an offset.
+    /// It need not become durable.
     pub fn reset(&mut self, key: Key, value: &[u8], offset: i64) {
         self.resets.insert((key, value.to_vec(), offset));
     }
@@ -108,6 +113,16 @@ impl Tenants {
     /// Returns whether the operator has asked for that.
     pub(super) fn has_reset(&self, key: &Key, value: &[u8], offset: i64) -> bool {
         self.resets.contains(&(key.clone(), value.to_vec(), offset))
+    }
+
+    /// Notes that a key was reset across these records, of batches that cannot be opened.
+    pub(super) fn reset_across(&mut self, key: &Key, offsets: impl Iterator<Item = i64>) {
+        self.crossed.entry(key.clone()).or_default().extend(offsets);
+    }
+
+    /// Returns whether a record is one of those. No broker can take one key's records out of its batch.
+    pub(super) fn was_reset_across(&self, key: &Key, offset: i64) -> bool {
+        self.crossed.get(key).is_some_and(|all| all.contains(&offset))
     }
 
     /// Ends the stops that an earlier `continue` has ended only now. `node` is the durable state.
@@ -242,16 +257,21 @@ impl Oracles {
         Ok(())
     }
 
-    /// Returns the offsets of the unprocessed records from `start` to `end` that no suspension holds up.
-    /// A suspended key holds up its own records, and all records from a barrier on.
-    pub fn unsuspended(&self, key: &Key, start: i64, end: i64) -> Vec<i64> {
+    /// Returns the offsets of the unprocessed records among `offsets` that no suspension holds up.
+    /// A suspended key holds up its own records, and all from a batch that cannot be opened on, which may have some of them.
+    /// A record without its key does the same only in a run in which retention never nears.
+    pub fn unsuspended(&self, key: &Key, offsets: Range<i64>, nears_retention: bool) -> Vec<i64> {
+        let Range { start, end } = offsets;
         let Some(records) = self.replay.truth().of(key.1) else {
             return Vec::new();
         };
-        let barrier = records
-            .barriers()
-            .range(start..)
-            .next()
+        let holds_all = |barrier: &Barrier| match barrier {
+            Barrier::Unopened => true,
+            Barrier::Keyless => self.work.orders_missing_keys && !nears_retention,
+        };
+        let mut barriers = records.barriers().range(start..);
+        let barrier = barriers
+            .find(|(_, barrier)| holds_all(barrier))
             .filter(|_| self.tenants.has_stopped_key(&key.0));
         let end = barrier.map_or(end, |(offset, _)| end.min(*offset));
         let waiting = records.range(start, end).filter(|(offset, _)| {

@@ -46,12 +46,14 @@ impl Run {
 
     /// Returns the unprocessed records that no suspension may hold up.
     fn unsuspended(&self, node: &Node) -> Vec<(Key, i64)> {
+        let nears_retention = self.tenancy.is_some_and(|tenancy| tenancy.resets_keys);
         let mut waiting = Vec::new();
         for (key, log) in self.read_logs(node) {
             let has_commit = node.groups().cursor_of(&key.0, key.1).is_some();
             let may_split = has_commit && !self.oracle.queues.was_queued(key.1.0);
             if !self.oracle.tenants.has_stopped_key(&key.0) || (may_split && self.is_splittable(&key.0)) {
-                let offsets = self.oracle.unsuspended(&key, log.start(), log.high_watermark());
+                let offsets = log.start()..log.high_watermark();
+                let offsets = self.oracle.unsuspended(&key, offsets, nears_retention);
                 waiting.extend(offsets.into_iter().map(|offset| (key.clone(), offset)));
             }
         }
