@@ -166,10 +166,20 @@ struct Answer<'a> {
     has_all_slots: Option<bool>,
     /// See [`Sieve::slots_decided_by_value`].
     decided_by_value: SlotSet,
+    /// The hashed slots whose records the sieve has to be asked about under another slot. Most are not among them.
+    placed: SlotSet,
 }
 
 impl<'a> Answer<'a> {
     fn new(query: &'a SliceQuery<'a>, limits: &'a ReadLimits, end: Offset) -> Self {
+        let scheme = query.sieve.scheme();
+        let decided_by_value = query.sieve.slots_decided_by_value();
+        let placed = if scheme.deferral().is_some() {
+            SlotSet::all()
+        } else {
+            let own = scheme.own_slots().into_iter().flat_map(|own| own.iter());
+            SlotSet::from_iter(own.map(|(_, slot)| slot)).union(&decided_by_value)
+        };
         Self {
             query,
             limits,
@@ -182,7 +192,8 @@ impl<'a> Answer<'a> {
             barrier: None,
             passed: None,
             has_all_slots: None,
-            decided_by_value: query.sieve.slots_decided_by_value(),
+            decided_by_value,
+            placed,
         }
     }
 
@@ -274,7 +285,9 @@ impl<'a> Answer<'a> {
         } else {
             let earlier = self.records.len();
             let keep_placed = |hashed, offset| {
-                if self.decided_by_value.contains(hashed) && offset >= query.from {
+                if !self.placed.contains(hashed) {
+                    keep(hashed, offset)
+                } else if self.decided_by_value.contains(hashed) && offset >= query.from {
                     keep(place(index, scheme, hashed, offset), offset)
                 } else {
                     keep(scheme.place(hashed, offset), offset)
