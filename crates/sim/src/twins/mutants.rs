@@ -44,19 +44,19 @@ impl FailingMutant {
         Trouble::of(seed) == self.trouble
     }
 
-    /// Runs both twins of a seed, with the fault or without. Returns the name of its oracle if that is violated, and
-    /// "aborted" if a twin ends in an error.
+    /// Runs the elastic twin of a seed, with the fault or without. Returns the name of its oracle if that is violated, and
+    /// "aborted" if the run ends in an error.
     pub(crate) fn violation(self, seed: u64, is_planted: bool) -> Option<&'static str> {
         let application = Application {
             fault: is_planted.then_some(self.fault),
             ..application(seed)
         };
         let records = input::records(&application);
-        let twins = [Twin::Off, Twin::Elastic].map(|twin| run(&application, &records, twin, false));
-        let [Ok((off, _)), Ok((elastic, _))] = twins else {
+        let Ok((elastic, _)) = run(&application, &records, Twin::Elastic, false) else {
             return Some("aborted");
         };
-        let verdicts = Comparison::of(&application, &records, &off, &elastic).verdicts();
+        // None of these oracles reads the off twin, which would take most of the time.
+        let verdicts = Comparison::of(&application, &records, &elastic, &elastic).verdicts();
         let is_violated = verdicts
             .iter()
             .any(|verdict| verdict.oracle == self.oracle && verdict.violation.is_some());

@@ -1,4 +1,5 @@
 mod contention;
+mod failing;
 mod keepers;
 mod long_runs;
 mod members;
