@@ -51,7 +51,12 @@ impl Coordinator {
 
     /// Decides which keys of a group are aside. Those that have recovered catch up as a key does after a brake.
     pub(super) fn review_failing_keys(&mut self, step: &mut Step<'_>, group: &str, snapshot: &Snapshot) {
-        let is_overruled = matches!(self.policy(group), Policy::Deferral | Policy::Drill);
+        match self.policy(group) {
+            Policy::ByLoad | Policy::Tenants => {}
+            Policy::Deferral | Policy::Drill => return self.forget_failing_keys(group),
+        }
+        let others_fall_behind = self.elastic().trends.is_rising(group)
+            && self.with_keys(step, group, |keys, sources| keys.is_late(sources));
         let before = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
                 .failing
@@ -61,8 +66,7 @@ impl Coordinator {
                 topics: group.topics(),
                 ownership: &elastic.ownership,
                 snapshot,
-                is_overruled,
-                others_fall_behind: elastic.trends.needs_keepers(group.id),
+                others_fall_behind,
             });
             let before = elastic.ownership.set_keys_aside(group, keys);
             for key in elastic
@@ -82,6 +86,12 @@ impl Coordinator {
             before
         });
         self.with_keys(step, group, |keys, sources| keys.note_recovered(sources, &before));
+    }
+
+    /// Lets the members of a group have all keys.
+    pub(super) fn forget_failing_keys(&mut self, group: &str) {
+        let elastic = self.elastic_mut();
+        elastic.failing.forget_group(group, &mut elastic.ownership);
     }
 
     /// Takes the keys that wait for their turn from the members that have them.

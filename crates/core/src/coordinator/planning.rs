@@ -97,6 +97,8 @@ impl Coordinator {
             let is_watched = control::is_watched(self.model().view(group), &self.elastic().ownership);
             if is_watched {
                 uncounted = self.plan_group(&mut step, group, counts);
+            } else {
+                self.forget_failing_keys(group);
             }
             uncounted.extend(self.measure_gain(&mut step, group, counts));
             let wait_ms = match uncounted.is_empty() {

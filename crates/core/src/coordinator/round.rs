@@ -88,11 +88,13 @@ impl Coordinator {
             elastic.delivery.slow_start.forget_group(group);
             elastic.delivery.barriers.forget_group(group);
             elastic.control.forget_keepers(group);
-            elastic.failing.forget_group(group);
-            elastic.ownership.forget_keys_aside(group);
             elastic.tenants.forget_group(group);
             elastic.ownership.forget_shortages(group);
+            self.forget_failing_keys(group);
             return Round::Ends;
+        }
+        if self.model().view(group).is_returning() {
+            self.forget_failing_keys(group);
         }
         self.change_for(Initiator::Planner, step, group, |elastic, group| {
             let silent = PauseGuard::of(elastic, group).map_or_else(Vec::new, PauseGuard::silent_receivers);

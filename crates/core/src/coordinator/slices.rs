@@ -29,7 +29,7 @@ impl Coordinator {
         let (model, elastic) = self.inner.parts_mut();
         elastic.clients.connection_closed(model, connection);
         elastic.dead_letters.connection_closed(connection);
-        elastic.failing.connection_closed(connection);
+        elastic.failing.connection_closed(model);
         elastic.delivery.connection_closed(connection);
         elastic.steering.connection_closed(model, connection);
         self.inner.stop_awaiting_disconnected();

@@ -109,7 +109,7 @@ impl Elastic {
         self.control.forget_group(group);
         self.trends.forget_group(group);
         self.deferrals.forget_group(group);
-        self.failing.forget_group(group);
+        self.failing.forget_group(group, &mut self.ownership);
         self.tenants.forget_group(group);
     }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::readers::Assignee;
 use super::search::Search;
-use super::{Failing, Failure, failing_ms};
+use super::{Failing, Failure};
 use crate::cursor::{Record, SliceOffset};
 use crate::elastic::clients::Clients;
 use crate::elastic::delivery::{FetchAttempt, FetchVerdict, Limiter, SliceFetch};
@@ -84,19 +84,24 @@ impl FetchSources<'_> {
             epoch: state.current.epoch,
         })
     }
-
-    /// Returns the offset up to which a member has committed a partition, as on the wire.
-    fn committed(self, assignee: &Assignee, tp: TopicPartition) -> Option<Offset> {
-        let group = self.model.view(&assignee.group);
-        let positions = self.ownership.positions(group);
-        if group.is_split(tp) {
-            return Some(positions.slice_position(tp, &assignee.member_id)?.to_wire());
-        }
-        positions.committed(tp)
-    }
 }
 
 impl Assignee {
+    /// Returns the offset up to which the member has committed a partition, as on the wire.
+    pub(super) fn committed(
+        &self,
+        model: &Model,
+        ownership: &Ownership,
+        tp: TopicPartition,
+    ) -> Option<Offset> {
+        let group = model.view(&self.group);
+        let positions = ownership.positions(group);
+        if group.is_split(tp) {
+            return Some(positions.slice_position(tp, &self.member_id)?.to_wire());
+        }
+        positions.committed(tp)
+    }
+
     /// Returns whether the member still has that assignment.
     pub(super) fn is_current(&self, model: &Model) -> bool {
         let state = model.view(&self.group).member(&self.member_id);
@@ -141,7 +146,9 @@ impl Failing {
             return;
         };
         let assignee = reader.assignee.clone();
-        reader.review(sources.now_ms, |tp| sources.committed(&assignee, tp));
+        reader.review(sources.now_ms, |tp| {
+            assignee.committed(sources.model, sources.ownership, tp)
+        });
         for verdict in verdicts.iter_mut().filter(|verdict| verdict.room() > 0) {
             let tp = verdict.request.key;
             match reader.records_max(tp) {
@@ -162,32 +169,34 @@ impl Failing {
         let (Some(at), Some(groups)) = (verdict.position(), self.by_topic.get(&tp.0)) else {
             return;
         };
-        let reader = self.readers.get_mut(connection);
-        if let Some(reader) = reader.filter(|reader| reader.search(tp).is_some()) {
-            let Some(keys) = self.groups.get_mut(&reader.assignee.group) else {
-                return;
-            };
-            let is_known = keys.note_fetch(tp, at.offset(), sources.now_ms);
-            if let Some(finding) = reader.fetched(tp, at, is_known, sources.now_ms)
-                && let Some(key) = finding.record.key
-                && let Some(record) = SliceOffset::from_wire(finding.record.offset)
-            {
-                let failure = Failure::new(record.offset(), finding.due_ms, sources.now_ms);
-                keys.add(Subject::Key(key), tp, failure, finding.since_ms);
-            }
-        } else if sources.steering.seems_to_go_back(connection, tp) {
-            let groups = groups.iter().map(|id| sources.model.view(id));
-            let mut groups = groups.filter(|group| {
-                let scheme = declared_scheme(*group, sources.topics, tp.0);
-                scheme.slot_of_value(&[]).is_some()
+        let reader = self.readers.get(connection);
+        if reader.is_none_or(|reader| reader.search(tp).is_none())
+            && sources.steering.seems_to_go_back(connection, tp)
+        {
+            let mut assignees = groups.iter().filter_map(|id| {
+                let group = sources.model.view(id);
+                let assignee = sources.assignee(group, caller, verdict)?;
+                declared_scheme(group, sources.topics, tp.0).slot_of_value(&[])?;
+                Some((assignee, sources.topics.failing_key_ms(id, tp.0)?))
             });
-            if let Some(assignee) = groups.find_map(|group| sources.assignee(group, caller, verdict))
-                && let Some(failing_ms) =
-                    failing_ms(sources.model.view(&assignee.group), sources.topics, tp.0)
-            {
+            if let Some((assignee, failing_ms)) = assignees.next() {
                 let search = Search::new(at.to_wire(), sources.now_ms);
                 self.readers.begin(connection, assignee, tp, search, failing_ms);
             }
+        }
+        let Some(reader) = self.readers.get_mut(connection) else {
+            return;
+        };
+        let Some(keys) = self.groups.get_mut(&reader.assignee.group) else {
+            return;
+        };
+        let is_known = keys.note_fetch(tp, at.offset(), sources.now_ms);
+        if let Some(finding) = reader.fetched(tp, at, is_known, sources.now_ms)
+            && let Some(key) = finding.record.key
+            && let Some(record) = SliceOffset::from_wire(finding.record.offset)
+        {
+            let failure = Failure::new(record.offset(), finding.due_ms, sources.now_ms);
+            keys.add(Subject::Key(key), tp, failure, finding.since_ms);
         }
     }
 
@@ -248,7 +257,9 @@ impl Failing {
         searches.any(|(id, of, search)| id == member_id && of == tp && search.is_stalled(now_ms))
     }
 
-    pub(crate) fn connection_closed(&mut self, connection: Connection) {
-        self.readers.forget(connection);
+    /// Forgets the members that have left, also in groups without planning rounds.
+    pub(crate) fn connection_closed(&mut self, model: &Model) {
+        self.readers
+            .forget_members(|assignee| !assignee.is_current(model));
     }
 }

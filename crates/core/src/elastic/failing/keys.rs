@@ -77,6 +77,8 @@ pub(super) struct GroupKeys {
     pub(super) topics: BTreeSet<TopicId>,
     pub(super) keys: BTreeMap<Subject, Key>,
     pub(super) retriers: Retriers,
+    /// When a failing key last held up a member that is no retrier.
+    pub(super) stalled_ms: u64,
     /// Until then only a member without work becomes a retrier.
     pub(super) awaits_idle_until_ms: u64,
     /// When a key was last set aside, unless a member has shown since that other keys do not fail.

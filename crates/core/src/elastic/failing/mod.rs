@@ -29,11 +29,10 @@ pub(crate) use fetches::FetchSources;
 pub(crate) use round::RoundSources;
 
 use super::MemberId;
-use super::enabled::is_enabled;
+use super::control::is_watched;
 use super::layout::Retriers;
 use super::ownership::Ownership;
 use crate::cursor::ChainState;
-use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::{Offset, TopicId};
 use keys::{Failure, GroupKeys};
@@ -77,12 +76,6 @@ pub(crate) struct Failing {
     readers: Readers,
 }
 
-/// Returns after how many milliseconds a key of a topic counts as failing in a group; `None` if none ever does.
-fn failing_ms(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<u64> {
-    let failing_ms = topics.failing_key_ms(group.id, topic);
-    failing_ms.filter(|_| is_enabled(group, topics))
-}
-
 impl Failing {
     /// Returns the members that read the failing keys of a group.
     pub(crate) fn retriers(&self, group: &str) -> Retriers {
@@ -92,7 +85,9 @@ impl Failing {
 
     /// Lists the failing keys of a group for operators, the oldest first.
     pub(crate) fn report(&self, group: GroupView<'_>, ownership: &Ownership, now_ms: u64) -> Vec<FailingKey> {
-        let keys = self.groups.get(group.id).into_iter().flat_map(|it| &it.keys);
+        // Only a planning round sees that a key has recovered.
+        let own = self.groups.get(group.id).filter(|_| is_watched(group, ownership));
+        let keys = own.into_iter().flat_map(|it| &it.keys);
         let named = keys.filter_map(|(subject, key)| Some((subject.key()?, key)));
         let each = named.flat_map(|(value, key)| {
             let due = key.failures.iter().filter(|(_, it)| it.due_ms <= now_ms);
@@ -109,8 +104,10 @@ impl Failing {
         all
     }
 
-    pub(crate) fn forget_group(&mut self, group: &str) {
+    /// Forgets a group, and lets its members have all keys.
+    pub(crate) fn forget_group(&mut self, group: &str, ownership: &mut Ownership) {
         self.set_topics(group, BTreeSet::new());
+        ownership.forget_keys_aside(group);
     }
 
     /// Sets the topics in which the keys of a group may fail. Without any the group is forgotten.

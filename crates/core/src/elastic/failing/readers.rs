@@ -2,6 +2,8 @@
 //!
 //! An application that fails at a record goes back in all partitions of its poll. So one partition of a connection has a
 //! portion at a time, and the others in which it has gone back wait meanwhile.
+//!
+//! The searches follow their member to its next connection, since franz-go closes one whenever it goes back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +73,7 @@ impl Readers {
         self.connections.is_empty()
     }
 
-    /// Begins a search, unless the connection has one in that partition for the same assignment.
+    /// Begins a search, unless the member has one in that partition. Its searches are this connection's from now on.
     pub(super) fn begin(
         &mut self,
         connection: Connection,
@@ -80,8 +82,14 @@ impl Readers {
         search: Search,
         failing_ms: u64,
     ) {
-        if self.get(connection).is_some_and(|it| it.assignee != assignee) {
+        if self.get(connection).is_none_or(|it| it.assignee != assignee) {
+            let former = self
+                .connections
+                .extract_if(.., |_, it| it.assignee == assignee)
+                .last();
             self.forget(connection);
+            self.connections
+                .extend(former.map(|(_, reader)| (connection, reader)));
         }
         let reader = self.connections.entry(connection).or_insert(Reader {
             assignee,
@@ -129,6 +137,16 @@ impl Readers {
 
     pub(super) fn forget(&mut self, connection: Connection) {
         if self.connections.remove(&connection).is_some() {
+            self.list_topics();
+        }
+    }
+
+    /// Forgets the members for which `is_gone` holds.
+    pub(super) fn forget_members(&mut self, is_gone: impl Fn(&Assignee) -> bool) {
+        let gone = self
+            .connections
+            .extract_if(.., |_, reader| is_gone(&reader.assignee));
+        if gone.count() > 0 {
             self.list_topics();
         }
     }

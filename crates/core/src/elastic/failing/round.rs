@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Failing;
 use super::keys::{Failure, GroupKeys, Key};
 use super::readers::Readers;
-use super::{Failing, failing_ms};
 use crate::cursor::Fault;
 use crate::elastic::delivery::Delivery;
-use crate::elastic::layout::holders;
+use crate::elastic::enabled::is_enabled;
+use crate::elastic::layout::{WINDOW_MS, holders};
 use crate::elastic::ownership::{KeysAside, Ownership, Subject};
 use crate::elastic::planner::Purpose;
 use crate::elastic::slot_schemes::{declared_scheme, slot_scheme};
@@ -33,8 +34,6 @@ pub(crate) struct RoundSources<'a> {
     pub(crate) topics: &'a dyn Topics,
     pub(crate) ownership: &'a Ownership,
     pub(crate) snapshot: &'a Snapshot,
-    /// Whether an operator's deferral or drill decides who reads what.
-    pub(crate) is_overruled: bool,
     /// Whether the members that read the other keys fall behind.
     pub(crate) others_fall_behind: bool,
 }
@@ -51,8 +50,7 @@ impl RoundSources<'_> {
             let limit = self.snapshot.limit(tp);
             limit.is_some_and(|limit| limit.members_max() > 1 && !limit.has_to_end())
         };
-        !self.is_overruled
-            && self.group.never_split().is_none()
+        self.group.never_split().is_none()
             && positions.committed(tp).is_some()
             && self.siblings(tp).into_iter().all(is_allowed)
     }
@@ -95,10 +93,13 @@ impl Failing {
         let group = sources.group;
         let now_ms = sources.now_ms();
         let read = sources.snapshot.topics.keys().copied();
-        let watched = read.filter(|topic| failing_ms(group, sources.topics, *topic).is_some());
+        let is_enabled = is_enabled(group, sources.topics);
+        let watched =
+            read.filter(|topic| is_enabled && sources.topics.failing_key_ms(group.id, *topic).is_some());
         self.set_topics(group.id, watched.collect());
-        self.readers.forget_searches(group.id, |assignee, _, search| {
-            !assignee.is_current(group.model) || search.has_expired(now_ms)
+        self.readers.forget_searches(group.id, |assignee, tp, search| {
+            let committed = assignee.committed(group.model, sources.ownership, tp);
+            !assignee.is_current(group.model) || search.has_expired(committed, now_ms)
         });
         let keys = self.groups.get_mut(group.id);
         let Some(keys) = keys.filter(|keys| !keys.keys.is_empty() || !keys.retriers.members.is_empty())
@@ -113,7 +114,7 @@ impl Failing {
         let splittable = failures.filter(|tp| sources.may_split(**tp));
         let topics = splittable.map(|tp| tp.0).collect();
         keys.review_retriers(sources, &topics);
-        keys.retriers.take_partitions |= sources.others_fall_behind && !keys.retriers.members.is_empty();
+        keys.review_load(sources, &self.readers);
         if !sources.ownership.is_planted(Fault::TurnNeverEnds) {
             let retriers = keys.retriers.members.clone();
             keys.next_turn(now_ms, |tp| {
@@ -244,6 +245,19 @@ impl GroupKeys {
                 self.unproven_since_ms = Some(now_ms);
             }
         }
+    }
+
+    /// Lets the retriers take partitions too if the other members fall behind, although none of those is stalled.
+    fn review_load(&mut self, sources: RoundSources<'_>, readers: &Readers) {
+        let now_ms = sources.now_ms();
+        let retriers = &mut self.retriers;
+        let mut searches = readers.of_group(sources.group.id);
+        if retriers.members.is_empty()
+            || searches.any(|(id, _, search)| search.is_stalled(now_ms) && !retriers.members.contains(id))
+        {
+            self.stalled_ms = now_ms;
+        }
+        retriers.take_partitions |= sources.others_fall_behind && now_ms >= self.stalled_ms + 2 * WINDOW_MS;
     }
 
     fn has_room(&self) -> bool {

@@ -202,8 +202,10 @@ impl Search {
         self.is_certain && self.is_going_back(now_ms)
     }
 
-    /// Returns whether the member has not gone back for longer than an application waits between two attempts.
-    pub(super) fn has_expired(&self, now_ms: u64) -> bool {
-        now_ms >= self.returned_ms + PATIENCE_MS_MAX && !self.is_going_back(now_ms)
+    /// Returns whether the member has stopped going back: it has `committed` the record, or has let more time pass than an
+    /// application does between two attempts.
+    pub(super) fn has_expired(&self, committed: Option<Offset>, now_ms: u64) -> bool {
+        !self.is_going_back(now_ms)
+            && (committed > Some(self.at) || now_ms >= self.returned_ms + PATIENCE_MS_MAX)
     }
 }

@@ -286,14 +286,6 @@ impl<'a> Sources<'a> {
         problem.needs_help = goal.needs_help;
         if let Some(keys) = &goal.keys {
             problem.retriers = keys.retriers.clone();
-            // A retrier is stalled by design, and still polls.
-            let retriers = problem
-                .readers
-                .iter_mut()
-                .filter(|(id, _)| keys.retriers.members.contains(*id));
-            for (_, reader) in retriers.filter(|(_, reader)| reader.readiness == Readiness::Slow) {
-                reader.readiness = Readiness::Ready;
-            }
         }
         let around = self.topics_around(goal.deferred.iter().copied());
         let group = self.group;
@@ -316,6 +308,7 @@ impl<'a> Sources<'a> {
                 problem.partitions.insert(tp, partition);
             }
         }
+        problem.overlook_failures();
         problem
     }
 

@@ -49,6 +49,11 @@ impl Trends {
         trend.observe(snapshot.now.mono_ms, lag);
     }
 
+    /// Returns whether the lag of a group's keepers grows.
+    pub(crate) fn is_rising(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|trend| trend.is_rising)
+    }
+
     pub(crate) fn needs_keepers(&self, group: &str) -> bool {
         let trend = self.groups.get(group);
         trend.is_some_and(|trend| trend.is_rising && trend.is_keeper_behind)

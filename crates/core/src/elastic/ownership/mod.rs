@@ -327,7 +327,6 @@ impl Ownership {
         self.forget_shortages(group);
         self.losses.remove(group);
         self.layouts.remove(group);
-        self.forget_keys_aside(group);
     }
 
     /// Returns the volatile state of a cursor that is split or about to be.

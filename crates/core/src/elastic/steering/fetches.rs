@@ -201,10 +201,12 @@ impl Steering {
         watched.restriction = None;
         let is_new = before != Some(request);
         if is_new {
-            watched.seems_to_go_back = earlier.is_some_and(|(before, log_end)| {
-                request.offset < before.offset
-                    || (request.offset == before.offset && fetch.at.offset() < log_end)
-            });
+            let (offset_before, log_end) = earlier
+                .map_or((request.offset, fetch.log_end), |(before, end)| {
+                    (before.offset, end)
+                });
+            watched.seems_to_go_back = request.offset < offset_before
+                || (request.offset == offset_before && fetch.at.offset() < log_end);
         }
         if let Some(before) = before.filter(|before| before.offset != request.offset) {
             watched.fetched_elsewhere_ms = Some(before.arrived_ms);

@@ -52,7 +52,8 @@ pub(super) struct Reader {
 pub(super) struct Watched {
     /// The latest Fetch, with the log end that it saw.
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
-    /// Whether that Fetch is below the one before it, or repeats one that may have got records.
+    /// Whether that Fetch is below the one before it, or repeats one that may have got records, perhaps on a
+    /// connection that is closed.
     pub(super) seems_to_go_back: bool,
     /// Why that Fetch got less than it could read.
     pub(super) restriction: Option<Restriction>,

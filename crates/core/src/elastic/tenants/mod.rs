@@ -11,12 +11,15 @@
 //!             no key has a brake, and all have caught up
 //! ```
 //!
-//! Everything here is volatile. `loud` finds loud slots, and `log_ends` tells the age of an offset. The steps of a round are in
-//! `coordinator::tenants`.
+//! The keys that [fail](super::failing) have a member of their own in the same layout, and are later ones when they have recovered.
+//!
+//! Everything here is volatile. `partition` has the slots of each side, `loud` finds loud slots, and `log_ends` tells the age of
+//! an offset. The steps of a round are in `coordinator::tenants`.
 
 mod catch_up;
 mod log_ends;
 mod loud;
+mod partition;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,23 +28,13 @@ use super::layout::{Goal, KeySides, MIN_LAG_DEFAULT, Retriers, WINDOW_MS};
 use super::ownership::{KeysAside, Ownership, slots_of};
 use super::slot_schemes::slot_scheme;
 use super::{Reading, Snapshot};
-use crate::cursor::{ChainState, Fault, Pieces};
+use crate::cursor::{Fault, Pieces};
 use crate::group::model::{GroupView, TopicPartition};
-use crate::group::{Brakes, CountWanted, Counts, Part, Topics};
-use crate::ids::Offset;
-use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
-use crate::ordering::SlotScheme;
+use crate::group::{Brakes, CountWanted, Counts, Topics};
 use crate::slots::SlotSet;
 use catch_up::CatchUp;
-use log_ends::LogEnds;
 use loud::{Search, Unread};
-
-/// Beyond so many later slots in a partition, those that have caught up return to the keepers.
-const LATER_SLOTS_MAX: usize = 32;
-
-/// The moves begin so long before the quiet keys have waited too long, in milliseconds. Members hear of a move at their
-/// next heartbeat, and this is the default interval.
-const LEAD_MS: u64 = 3_000;
+use partition::PartitionKeys;
 
 /// How a group keeps loud and braked keys apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,15 +86,6 @@ struct GroupKeys {
     catch_up: CatchUp,
 }
 
-#[derive(Debug, Default)]
-struct PartitionKeys {
-    ends: LogEnds,
-    /// `later` includes `held` here.
-    sides: KeySides,
-    /// Whether its slots may go to different members.
-    may_split: bool,
-}
-
 /// Returns the sole holders that have to revoke to get the slot of a continued key.
 ///
 /// Members that may not share a partition, such as kafkajs consumers of one process, may each hold one alone beside a
@@ -127,132 +111,11 @@ pub(crate) fn sole_holders_of_freed_slots(snapshot: &Snapshot) -> Vec<Reassignme
     holders
 }
 
-impl KeySources<'_> {
-    fn scheme(self, tp: TopicPartition) -> SlotScheme {
-        self.ownership.slot_scheme(self.group, self.topics, tp)
-    }
-
-    fn slots_of<'a>(self, tp: TopicPartition, keys: impl Iterator<Item = &'a Part>) -> SlotSet {
-        let mut values = keys.filter_map(Part::key).peekable();
-        if values.peek().is_none() {
-            return SlotSet::empty();
-        }
-        let scheme = self.scheme(tp);
-        values.filter_map(|value| scheme.slot_of_value(value)).collect()
-    }
-
-    /// Returns the slots that the keys with a brake have left for own slots that are not among `known`.
-    fn slots_left_by_keys(self, tp: TopicPartition, known: &SlotSet) -> SlotSet {
-        let scheme = self.scheme(tp);
-        let keys = self.group.brakes().keys();
-        keys.filter(|key| scheme.own_slot(key).is_some_and(|slot| !known.contains(slot)))
-            .filter_map(|key| Some(scheme.place(scheme.hashed().slot_of_value(key)?, 0)))
-            .collect()
-    }
-
-    fn resume(self, tp: TopicPartition) -> Pieces {
-        let resume = self.ownership.positions(self.group).resume(tp);
-        resume.raised(self.topics.log_start(tp.0, tp.1))
-    }
-
-    /// Returns the slots that have more than one record left below an offset. A member that commits the offset of its
-    /// last record always has one.
-    fn slots_behind(self, tp: TopicPartition, below: Offset) -> SlotSet {
-        let resume = self.resume(tp);
-        let lagging = resume.iter().filter(|(from, _)| from + 1 < below);
-        let mut slots = lagging.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots));
-        if let Some((split, live)) = self.ownership.split(self.group, tp) {
-            for (name, chain) in split.chains().filter(|(_, it)| it.state() == ChainState::Held) {
-                if split.searched_to(live, name) >= Some(below) && split.outstanding(live, name) == 1 {
-                    slots.remove_all(&chain.slots());
-                }
-            }
-        }
-        slots
-    }
-
-    /// Returns how long a record may wait before its slot counts as behind, in milliseconds.
-    fn wait_ms(self, tp: TopicPartition) -> u64 {
-        let wait_ms = self.topics.quiet_wait_ms(self.group.id, tp.0);
-        wait_ms.max(COMMIT_INTERVAL_ASSUMED_MS)
-    }
-
-    /// Counts the records of all slots from the slowest of these pieces on.
-    fn lag(self, tp: TopicPartition, pieces: &Pieces) -> u64 {
-        pieces
-            .lowest()
-            .map_or(0, |from| self.topics.records_from(tp.0, tp.1, from))
-    }
-}
-
-impl PartitionKeys {
-    /// Notes the brakes, and which later slots have caught up.
-    fn review(&mut self, sources: KeySources<'_>, tp: TopicPartition) {
-        let wait_ms = sources.wait_ms(tp);
-        self.ends
-            .observe(sources.now_ms, sources.topics.log_end(tp.0, tp.1), wait_ms);
-        let brakes = sources.group.brakes();
-        let sides = &mut self.sides;
-        if !sides.behind.is_empty() {
-            let recent = self.ends.at(sources.now_ms.saturating_sub(wait_ms / 2));
-            sides.behind = sides.behind.intersection(&sources.slots_behind(tp, recent));
-        }
-        // A slot may be later for a loud key that has just got a brake, and with that an own slot.
-        let mut left = sources.slots_left_by_keys(tp, &sides.later);
-        left.remove_all(&sides.held);
-        sides.later.remove_all(&left);
-        sides.behind.remove_all(&left);
-        sides.held = sources.slots_of(tp, brakes.suspended_parts());
-        let braked = sources.slots_of(tp, brakes.parts.keys());
-        sides.limited = braked.difference(&sides.held);
-        self.add(&braked);
-        self.review_failing(sources, tp);
-    }
-
-    /// Notes the keys that are set aside because they fail.
-    fn review_failing(&mut self, sources: KeySources<'_>, tp: TopicPartition) {
-        let sides = &mut self.sides;
-        sides.failing = SlotSet::empty();
-        if let Some(keys) = sources.ownership.keys_aside(sources.group.id, tp) {
-            let scheme = sources.scheme(tp);
-            sides.failing = slots_of(&scheme, &keys.retried).difference(&sides.held);
-            let waiting = slots_of(&scheme, &keys.waiting).difference(&sides.failing);
-            let aside = waiting.union(&sides.failing);
-            sides.behind.remove_all(&aside);
-            sides.limited.remove_all(&aside);
-            sides.held.insert_all(&waiting);
-        }
-        // A key may fail for days, and a member that waits beside one that has caught up would be missing all that time.
-        if sources.ownership.has_keys_aside(sources.group.id) {
-            sides.later = sides.behind.clone();
-        }
-    }
-
-    /// Makes slots later ones that have yet to catch up.
-    fn add(&mut self, slots: &SlotSet) {
-        self.sides.behind.insert_all(slots);
-        self.sides.later.insert_all(slots);
-        // A limit does not hold beside another slot in its slice.
-        if self.sides.later.len() > LATER_SLOTS_MAX || !self.sides.limited.is_empty() {
-            self.sides.later = self.sides.behind.clone();
-        }
-    }
-
-    /// Returns where the keepers' slots resume.
-    fn first_pieces(&self, sources: KeySources<'_>, tp: TopicPartition) -> Pieces {
-        sources.resume(tp).restricted(&self.sides.first())
-    }
-
-    /// Returns the offset below which records will have waited too long when a move takes effect.
-    fn old_below(&self, sources: KeySources<'_>, tp: TopicPartition) -> i64 {
-        let wait_ms = sources.wait_ms(tp).saturating_sub(LEAD_MS);
-        self.ends.at(sources
-            .now_ms
-            .saturating_sub(wait_ms.max(COMMIT_INTERVAL_ASSUMED_MS)))
-    }
-}
-
 impl GroupKeys {
+    fn is_late(&self, sources: KeySources<'_>) -> bool {
+        self.partitions.iter().any(|(tp, own)| own.is_late(sources, *tp))
+    }
+
     /// Notes whether the quiet keys have a backlog, and returns the number of keepers that the group is to have.
     fn keepers_with_lent(&mut self, sources: KeySources<'_>, snapshot: &Snapshot) -> u16 {
         let keepers = snapshot.settings.keepers;
@@ -261,16 +124,9 @@ impl GroupKeys {
         }
         let present = sources.ownership.keepers(sources.group.id);
         let views = present.iter().filter_map(|id| snapshot.members.get(id));
-        let is_late = |(tp, own): (&TopicPartition, &PartitionKeys)| {
-            let old_below = own.ends.at(sources.now_ms.saturating_sub(sources.wait_ms(*tp)));
-            own.may_split
-                && !sources
-                    .slots_behind(*tp, old_below)
-                    .is_disjoint(&own.sides.first())
-        };
         // A keeper that has just got slots has yet to show its speed.
         let is_busy = self.catch_up.is_lending() || views.clone().any(|view| view.progress.is_behind);
-        let is_late = is_busy && self.partitions.iter().any(is_late);
+        let is_late = is_busy && self.is_late(sources);
         let commit_ms = views.filter_map(|view| view.commits.interval_ms).max();
         if self
             .catch_up
@@ -296,6 +152,13 @@ impl Tenants {
     /// Returns whether the layout stood in for the planner in a group's latest round.
     pub(crate) fn is_active(&self, group: &str) -> bool {
         self.groups.get(group).is_some_and(|state| state.is_active)
+    }
+
+    /// Returns whether a record that is for the keepers of a group has waited too long.
+    pub(crate) fn is_late(&self, sources: KeySources<'_>) -> bool {
+        self.groups
+            .get(sources.group.id)
+            .is_some_and(|state| state.is_late(sources))
     }
 
     /// Notes a planning round, whose snapshot has no withheld partitions. Returns whether the group needs the layout.

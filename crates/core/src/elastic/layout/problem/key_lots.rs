@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::lots::Lot;
-use super::{Partition, Pool, Problem, Roles};
+use super::{Partition, Pool, Problem, Readiness, Roles};
 use crate::elastic::MemberId;
 use crate::slots::SlotSet;
 
@@ -62,6 +62,22 @@ pub(super) struct Members<'a> {
 }
 
 impl Problem<'_> {
+    /// Takes the members for ready that are stalled at a failing key. A retrier still polls, and any other is about to lose the key.
+    pub(in crate::elastic) fn overlook_failures(&mut self) {
+        let at_keys = self.partitions.values().flat_map(|partition| {
+            let failing = partition.keys.as_ref().map(|sides| &sides.failing);
+            let holders = partition.holders.iter();
+            holders.filter(move |(_, own)| failing.is_some_and(|failing| !own.is_disjoint(failing)))
+        });
+        for id in at_keys.map(|(id, _)| id).chain(&self.retriers.members) {
+            if let Some(reader) = self.readers.get_mut(id)
+                && reader.readiness == Readiness::Slow
+            {
+                reader.readiness = Readiness::Ready;
+            }
+        }
+    }
+
     /// Returns the number of keepers in a pool that keeps keys apart, or `None` if it defers.
     ///
     /// Members for which no slot is left are keepers too. If the operator has named no number, there are just enough

@@ -236,3 +236,26 @@ fn the_key_is_found_again_after_a_restart_and_after_its_retrier_has_left() {
     assert!(group.longest_wait_ms(since_ms, |key| !group.failing.contains(key)) <= 5_000);
     assert_ne!(group.retrier(), retrier);
 }
+
+#[test]
+fn a_member_that_closes_its_connection_to_go_back_is_followed() {
+    let mut group = Retrying::new(2, &MEMBERS[..3], false);
+    group.reconnects = true;
+    group.fail(0, 3);
+    assert!(group.wait_of_others_ms() <= 5_000);
+    group.retrier();
+}
+
+#[test]
+fn a_key_is_not_listed_once_its_member_is_alone() {
+    let mut group = Retrying::new(2, &MEMBERS[..2], false);
+    for (partition, ahead) in [(0, 3), (1, 3)] {
+        group.fail(partition, ahead);
+    }
+    group.run(20);
+    assert_eq!(group.listed().len(), 2);
+    group.incident.leave("b");
+    group.failing.clear();
+    group.run(5);
+    assert_eq!(group.listed(), []);
+}

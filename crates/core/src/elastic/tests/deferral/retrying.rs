@@ -11,7 +11,7 @@ use crate::group::elastic::{
 };
 use crate::group::model::TopicPartition;
 use crate::group::state::partitions_of;
-use crate::group::{Caller, Topics};
+use crate::group::{Caller, Connection, Topics};
 use crate::ids::Offset;
 use crate::ordering::SlotScheme;
 
@@ -27,6 +27,8 @@ pub(super) struct Retrying {
     pub(super) failing: BTreeSet<String>,
     /// Whether a member goes back to the start of its poll, in all partitions.
     pub(super) has_batches: bool,
+    /// Whether each Fetch comes on a new connection, as those of franz-go do while it goes back.
+    pub(super) reconnects: bool,
     /// The records that a partition gets in a tick, and the most that a member processes in one.
     pub(super) arriving: Offset,
     pub(super) capacity: usize,
@@ -44,6 +46,7 @@ impl Retrying {
     /// Returns a group that has kept up for a while.
     pub(super) fn new(partitions: usize, members: &[&'static str], has_tenants: bool) -> Self {
         let mut incident = Incident::new(&["t"], "uniform", &vec![0; partitions], members);
+        incident.bench.topics.quiet_wait_ms = Some(10_000);
         if has_tenants {
             incident.bench.topics.order_by = "header:tenant";
         }
@@ -52,6 +55,7 @@ impl Retrying {
             has_tenants,
             failing: BTreeSet::new(),
             has_batches: false,
+            reconnects: false,
             arriving: 5,
             capacity: 500,
             positions: BTreeMap::new(),
@@ -170,8 +174,13 @@ impl Retrying {
     }
 
     fn poll(&mut self, name: &'static str) {
-        let caller = fetcher(name);
+        let mut caller = fetcher(name);
         let now_ms = self.now_ms();
+        if self.reconnects {
+            let coordinator = &mut self.incident.bench.coordinator;
+            coordinator.connection_closed(Connection(caller.connection.0 + ((now_ms - TICK_MS) << 12)));
+            caller.connection.0 += now_ms << 12;
+        }
         let mut requests = Vec::new();
         for key in self.assigned(name) {
             let Some(committed) = self.incident.position(name, key) else {
