@@ -146,6 +146,9 @@ impl Coordinator {
             return BTreeSet::new();
         }
         let mut plan = elastic::plan(&snapshot);
+        self.elastic()
+            .failing
+            .spare_searches(group, &mut plan.decisions, snapshot.now.mono_ms);
         if self.defer_plan(step, group, &snapshot, &mut plan, counts) {
             return BTreeSet::new();
         }

@@ -28,10 +28,10 @@ pub use fetches::Delivered;
 pub(crate) use fetches::FetchSources;
 pub(crate) use round::RoundSources;
 
-use super::MemberId;
 use super::control::is_watched;
 use super::layout::Retriers;
 use super::ownership::Ownership;
+use super::{Cause, Decision, MemberId};
 use crate::cursor::ChainState;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::{Offset, TopicId};
@@ -81,6 +81,18 @@ impl Failing {
     pub(crate) fn retriers(&self, group: &str) -> Retriers {
         let keys = self.groups.get(group);
         keys.map(|keys| keys.retriers.clone()).unwrap_or_default()
+    }
+
+    /// Leaves out the planner's moves away from members that get portions. A new assignment would restart their search,
+    /// and the move that follows from its result relieves them too.
+    pub(crate) fn spare_searches(&self, group: &str, decisions: &mut Vec<Decision>, now_ms: u64) {
+        let searches = self.readers.of_group(group);
+        let open = searches.filter(|(.., it)| it.portions > 0 && !it.is_over && it.is_going_back(now_ms));
+        let members = BTreeSet::from_iter(open.map(|(id, ..)| id));
+        decisions.retain(|decision| {
+            let mut sources = decision.change.moves.iter().filter_map(|one| one.from.as_ref());
+            decision.cause != Cause::Load || !sources.any(|id| members.contains(id))
+        });
     }
 
     /// Lists the failing keys of a group for operators, the oldest first.
