@@ -259,6 +259,7 @@ sights! {
     KeyLimited: "an operator limited a key",
     PartitionLimited: "an operator limited a topic or partition",
     KeyFailed: "a member retried a record of a failing key",
+    KeyRetriedBySeek: "a member went back to a record of a failing key",
     PartitionWithheld: "a whole partition waited for a suspended key",
     LoudKeyFound: "a group without brakes had a layout for keys",
     LoudKeyApart: "a member read the backlog of a loud key, and no other slots",

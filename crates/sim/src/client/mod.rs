@@ -40,6 +40,8 @@ pub struct FailingKey {
     pub from_ms: u64,
     /// When it ends, unless the faults heal before.
     pub until_ms: u64,
+    /// Whether members that can seek go back to its record and poll again. Others retry without a poll.
+    pub goes_back: bool,
 }
 
 /// What all clients can do.

@@ -17,6 +17,7 @@ const SALT: u64 = 0x7465_6e61;
 /// The faults last so much longer, since a loud key needs a backlog first. In milliseconds.
 const LONGER_MS: u64 = 8_000;
 
+const FAILING_KEY: &str = "elastic.failing.key.ms";
 const QUIET_WAIT: &str = "elastic.quiet.wait.ms";
 
 /// Returns whether the run of a seed has tenants.
@@ -63,11 +64,17 @@ impl Plan {
         }
         if rng.percent(25) {
             let from_ms = rng.between(2_000, self.chaos_ms);
-            let hardship = Hardship::FailingKey(FailingKey {
+            let failing = FailingKey {
                 key: record::key_of_number(rng.below(2)),
                 from_ms,
                 until_ms: from_ms + rng.between(3_000, 20_000),
-            });
+                goes_back: rng.percent(60),
+            };
+            // The default would leave few of these short failures the time to move their key.
+            if failing.goes_back && is_enabled && rng.percent(70) {
+                self.configure_groups(FAILING_KEY, &rng.between(1_000, 2_000).to_string());
+            }
+            let hardship = Hardship::FailingKey(failing);
             self.clients.iter_mut().for_each(|client| client.burden(hardship));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anabranch_core::cursor::SliceOffset;
 
-use super::{Ahead, Member, OVERRUN, Part, Phase, TAKE, Then, WORK, Work};
+use super::{Ahead, Member, OVERRUN, POLL, Part, Phase, TAKE, Then, WORK, Work};
 use crate::client::FailingKey;
 use crate::message::Tp;
 use crate::oracle::log_offset;
@@ -119,6 +119,9 @@ impl Member {
             let Some(work) = self.work.front().cloned() else {
                 return;
             };
+            if self.goes_back(ctx, &work) {
+                continue;
+            }
             ctx.oracle.begins(&self.worker(), work.tp, work.offset);
             self.in_hand = true;
             let runs_ahead = self.habits.ahead == Ahead::Record;
@@ -197,12 +200,36 @@ impl Member {
         self.revoke_after_batch(ctx);
     }
 
-    /// Returns whether the record in hand is of a key that fails now.
-    fn has_failed(&self, ctx: &Ctx<'_>) -> bool {
+    /// Seeks back to the next record and rests, if that fails and the application retries in this way. The oracles hear of
+    /// no attempt, so the record counts as lost unless a member processes it later.
+    fn goes_back(&mut self, ctx: &mut Ctx<'_>, work: &Work) -> bool {
+        let habits = &self.habits;
+        let seeks = habits.library.seeks && habits.failing_key.is_some_and(|failing| failing.goes_back);
+        if !seeks || habits.ahead != Ahead::Never || !self.next_fails(ctx) {
+            return false;
+        }
+        let serial = self.serials + 1;
+        let Some(part) = self.part_of(work) else {
+            return false;
+        };
+        part.serial = serial;
+        part.before = None;
+        part.position = Some(work.offset);
+        self.serials = serial;
+        ctx.saw(Sight::KeyRetriedBySeek);
+        self.drop_work(ctx, |held| held.tp == work.tp, |_| false);
+        self.rests_until_ms = self.rests_until_ms.max(ctx.world.elapsed_ms() + RETRY_MS);
+        self.seat.wake_in_us(ctx, RETRY_MS * 1_000, POLL);
+        if self.taken == 0 {
+            self.worked_off(ctx);
+        }
+        true
+    }
+
+    /// Returns whether the first record that it holds is of a key that fails now.
+    fn next_fails(&self, ctx: &Ctx<'_>) -> bool {
         let fails = |failing: &FailingKey| {
-            self.in_hand
-                && !self.settled
-                && (failing.from_ms..failing.until_ms).contains(&ctx.world.elapsed_ms())
+            !self.settled && (failing.from_ms..failing.until_ms).contains(&ctx.world.elapsed_ms())
         };
         let Some((failing, work)) = self.habits.failing_key.filter(fails).zip(self.work.front()) else {
             return false;
@@ -213,7 +240,7 @@ impl Member {
     }
 
     pub(super) fn worked(&mut self, ctx: &mut Ctx<'_>) {
-        if self.has_failed(ctx) {
+        if self.in_hand && self.next_fails(ctx) {
             ctx.saw(Sight::KeyFailed);
             return self.seat.wake_in(ctx, RETRY_MS, WORK);
         }
