@@ -9,6 +9,7 @@ test("the quiet records always have a tile, and the others while there are some"
   assert.deepEqual(apartTiles(loud), [["Quiet", "7", "1 keeper"], ["Loud or limited", "12,000", "set apart"]]);
   const partition = { ...loud, quiet_records: 0, slowed_records: 0, suspended_records: 5, keepers: [] };
   assert.deepEqual(apartTiles(partition), [["Quiet", "0", "without a brake"], ["Suspended", "5", "for no member"]]);
+  assert.deepEqual(apartTiles({ ...loud, slowed_records: 0, failing_records: 39 })[1], ["Failing", "39", "set aside"]);
   assert.deepEqual(apartTiles(undefined), []);
 });
 

@@ -26,6 +26,8 @@ test("a drain time is the broker's, and a lag that does not fall has none", () =
   assert.equal(text.drain({ unread: 0 }), "empty");
   assert.equal(text.drain({ unread: 5 }), "–");
   assert.equal(text.drain({ unread: 880, suspended_records: 880 }), "880 suspended");
+  assert.equal(text.drain({ unread: 919, suspended_records: 880, failing_records: 39 }), "880 suspended, 39 failing");
+  assert.equal(text.drain({ unread: 900, failing_records: 39, drain: { empty_in_ms: 11_000 } }), "empty in 11 s, but for the failing");
   assert.equal(text.drain({ unread: 900, suspended_records: 389, drain: { empty_in_ms: 11_000 } }), "empty in 11 s, but for the suspended");
   assert.equal(text.drain({ unread: 5, stalled_ms: 60_000, drain: never }), "stalled");
   assert.equal(text.drain({ unread: 5, suspended: true, drain: never }), "suspended");

@@ -465,6 +465,26 @@ tests:
               description: "They cannot be split, or have a record without its key, so all their keys wait. `anabranch group explain whole` has the cause and the remedy."
               runbook_url: docs/operate/alerts.md
 
+  - name: a key that keeps failing, and one that recovers
+    interval: 1m
+    input_series:
+      - series: 'anabranch_group_failing_key_seconds{job="anabranch",instance="a:9099",consumergroup="lasting",topic="t"}'
+        values: "0+60x10"
+      - series: 'anabranch_group_failing_key_seconds{job="anabranch",instance="a:9099",consumergroup="recovered",topic="t"}'
+        values: "0+60x4 stale"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: AnabranchKeyFails
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: AnabranchKeyFails
+        exp_alerts:
+          - exp_labels: {severity: warning, job: anabranch, instance: "a:9099", consumergroup: lasting, topic: t}
+            exp_annotations:
+              summary: "Group lasting has failed at a key of t for 6m 0s"
+              description: "That key's records wait in order. `anabranch group explain lasting` names the key and its record, and says whether other keys wait too."
+              runbook_url: docs/operate/alerts.md
+
   - name: a disk that fills up, and one that is just small
     interval: 1m
     input_series:

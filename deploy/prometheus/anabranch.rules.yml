@@ -118,6 +118,16 @@ groups:
           description: "Records wait there, and the group has members, or they keep restarting. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
           runbook_url: docs/operate/alerts.md
 
+      # A failing key that is set aside is no stall, so nothing else reports it before the retention does.
+      - alert: AnabranchKeyFails
+        expr: anabranch_group_failing_key_seconds > 300
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} has failed at a key of {{ $labels.topic }} for {{ $value | humanizeDuration }}"
+          description: "That key's records wait in order. `anabranch group explain {{ $labels.consumergroup }}` names the key and its record, and says whether other keys wait too."
+          runbook_url: docs/operate/alerts.md
+
       # A scrape lacks the series while the batch at a new committed offset is being read.
       - alert: AnabranchGroupNearRetention
         expr: max_over_time(anabranch_group_retention_used_ratio[2m]) > 0.8

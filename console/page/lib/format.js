@@ -55,15 +55,16 @@ export function duration(ms) {
 
 /**
  * The broker's drain time of a group in words.
- * @param {{ unread: number, suspended_records?: number, stalled_ms?: number, suspended?: boolean, stopping?: boolean, drain?: { empty_in_ms: number | null } }} group
+ * @param {{ unread: number, suspended_records?: number, failing_records?: number, stalled_ms?: number, suspended?: boolean, stopping?: boolean, drain?: { empty_in_ms: number | null } }} group
  */
 export function drain(group) {
   if (group.unread === 0) return "empty";
   if (group.suspended) return group.stopping ? "suspending" : "suspended";
   if (group.stalled_ms) return "stalled";
-  if (!group.drain) return group.suspended_records ? `${count(group.suspended_records)} suspended` : NONE;
+  const leftOut = Object.entries({ suspended: group.suspended_records, failing: group.failing_records }).filter(([, records]) => records);
+  if (!group.drain) return leftOut.map(([state, records]) => `${count(records)} ${state}`).join(", ") || NONE;
   if (group.drain.empty_in_ms == null) return "not catching up";
-  return `empty in ${duration(group.drain.empty_in_ms)}${group.suspended_records ? ", but for the suspended" : ""}`;
+  return `empty in ${duration(group.drain.empty_in_ms)}${leftOut.length > 0 ? `, but for the ${leftOut.map(([state]) => state).join(" and ")}` : ""}`;
 }
 
 /** The time of day, with seconds. */

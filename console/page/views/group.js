@@ -231,7 +231,7 @@ function head(badges, about, group, suspended) {
 
 function numbers(sums, group, row, health) {
   const left = group.partitions.reduce((sum, one) => sum + unread(one), 0);
-  const outlook = { unread: left, suspended_records: health?.apart?.suspended_records, stalled_ms: row?.stalled_ms, ...suspensionOf(health), drain: health?.drain };
+  const outlook = { unread: left, suspended_records: health?.apart?.suspended_records, failing_records: health?.apart?.failing_records, stalled_ms: row?.stalled_ms, ...suspensionOf(health), drain: health?.drain };
   sums.set("Drain", text.drain(outlook).replace("empty in ", ""), outlook.drain?.empty_in_ms ? "with new records" : "");
   if (left === 0 && group.partitions.some((one) => one.committed < 0 && one.lag > 0)) {
     sums.set("Unread", "–", "no committed offset");

@@ -1,4 +1,4 @@
-// The top of a group's page: the broker's diagnosis, the records at which the group is stalled, and its hot keys.
+// The top of a group's page: the broker's diagnosis, the records at which the group is stalled, and its failing and hot keys.
 
 import { get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
@@ -19,8 +19,9 @@ import { tenantNote } from "./tenant.js";
  * @import { Text } from "../lib/search.js"
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean, at_gap?: boolean, needs_restart?: boolean, key?: Text, may_suspend_key?: boolean }} Stall
+ * @typedef {Stall & { text: string }} FailingKey
  * @typedef {Address & { key: Text | null, order_by?: string, is_missing?: boolean, text: string }} HotKey
- * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral, apart?: Apart, brakes?: import("./brakes.js").Brakes }} Health
+ * @typedef {{ condition: string, unread: number, enabled?: boolean, summary: string, action: string | null, stalls: Stall[], failing_keys?: FailingKey[], hot_keys: HotKey[], keepers?: { text: string, members: string[] }, held_back?: { text: string, routine?: boolean }[], ordering?: string[], custody_text?: string, deferral?: Deferral, apart?: Apart, brakes?: import("./brakes.js").Brakes }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -107,15 +108,19 @@ export function healthBanner(group) {
       const loud = loudestKeys(health.apart);
       // Only an enabled group can brake a key.
       const hot = health.hot_keys.map((hotKey) => (health.enabled && !hotKey.is_missing ? brakeKey(hotKey.key) : null));
-      const wanted = JSON.stringify([health.stalls.map((stall) => [recordLink(stall), stall.at_gap, stall.needs_restart, stall.key, stall.may_suspend_key]), health.hot_keys.map(recordLink), loud, hot]);
+      const failing = health.failing_keys ?? [];
+      const stalls = health.stalls.filter((stall) => !failing.some((key) => recordLink(key) === recordLink(stall)));
+      const wanted = JSON.stringify([[failing, stalls].map((records) => records.map(rowIdentity)), health.hot_keys.map(recordLink), loud, hot]);
       if (wanted !== shownRows) {
         rows.replaceChildren(
-          ...health.stalls.map((stall) => stallRow(group, stall, suspendButton(suspendableKey(stall)))),
+          ...failing.map((key) => h("li", {}, h("span", { class: "failing" }), recordControls(group, key, suspendButton(suspendableKey(key))))),
+          ...stalls.map((stall) => stallRow(group, stall, suspendButton(suspendableKey(stall)))),
           ...health.hot_keys.map((hotKey, at) => hotKeyRow(hotKey, brakeButtons(hot[at]))),
           ...loud.map((key) => h("li", {}, "Set apart:", h("code", {}, key), brakeButtons(key))),
         );
       }
       shownRows = wanted;
+      failing.forEach((key, at) => put(rows.querySelectorAll(".failing")[at], key.text));
       health.hot_keys.forEach((hot, at) => put(rows.querySelectorAll(".hot")[at], health.summary.includes(hot.text) ? "" : `A hot key: ${hot.text}.`));
       const time = text.clock(Date.now());
       clearTimeout(timer);
@@ -133,10 +138,26 @@ export function healthBanner(group) {
  * @param {HTMLElement | null} suspend
  */
 function stallRow(group, stall, suspend) {
+  const key = stall.key ? h("span", {}, "key ", h("code", {}, keyLabel(stall.key))) : null;
+  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), key, recordControls(group, stall, suspend));
+}
+
+/**
+ * Returns what the row of a stall or a failing key is drawn from, without the figures that change.
+ * @param {Stall} stall
+ */
+const rowIdentity = (stall) => [recordLink(stall), stall.at_gap, stall.needs_restart, stall.key, stall.may_suspend_key];
+
+/**
+ * Returns the controls that open a record, suspend its key, and skip it.
+ * @param {string} group
+ * @param {Stall} stall
+ * @param {HTMLElement | null} suspend
+ */
+function recordControls(group, stall, suspend) {
   const open = stall.may_read ? h("a", { href: recordLink(stall) }, "Open the record") : copyButton(() => cli.record(stall));
   const skip = stall.at_gap || stall.needs_restart ? null : button("Skip…", () => skipDialog(group, stall));
-  const key = stall.key ? h("span", {}, "key ", h("code", {}, keyLabel(stall.key))) : null;
-  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), key, open, suspend, skip);
+  return [open, suspend, skip];
 }
 
 /**

@@ -173,7 +173,7 @@ function known(row, figure) {
 function stateOf(row) {
   if (row.suspended) return suspension(row);
   if (row.stalled_ms) return `Stalled ${text.duration(row.stalled_ms)}`;
-  return [row.state, row.deferring && "deferring", row.braked_in_part && "braked in part"].filter(Boolean).join(", ");
+  return [row.state, row.deferring && "deferring", row.failing_records && "failing keys", row.braked_in_part && "braked in part"].filter(Boolean).join(", ");
 }
 
 /** Returns a group's drain time for sorting; null if it is not known. */

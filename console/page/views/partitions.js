@@ -98,6 +98,7 @@ function tell(facts, partition, { stalls }) {
   const left = slots.unread(partition);
   const exact = partition.shares.every((share) => share.remaining_exact) ? "" : "about ";
   const parts = [h("b", {}, `${exact}${text.count(left)}`), " unread"];
+  if (partition.failing_records) parts.push(`, ${text.count(partition.failing_records)} of failing keys`);
   if (partition.suspended_records) parts.push(`, ${text.count(partition.suspended_records)} suspended`);
   if (stalls.some((one) => one.topic === partition.topic && one.partition === partition.partition)) parts.push(" · stalled");
   const words = parts.map((part) => part.textContent ?? part).join("");

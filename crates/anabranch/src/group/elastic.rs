@@ -437,6 +437,12 @@ fn partition(one: &Partition) -> String {
         Form::Divided => one.unread_records(),
     };
     let mut remain = format!("{} remaining", grouped_plural(records, "record"));
+    if one.failing_records > 0 {
+        remain = format!(
+            "{remain}, {} of them of failing keys",
+            grouped(one.failing_records)
+        );
+    }
     if one.suspended_records > 0 {
         remain = format!("{remain}, {} of them suspended", grouped(one.suspended_records));
     }

@@ -65,6 +65,34 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
     }
     lines.extend(health.brakes.as_ref().and_then(|brakes| lift_line(brakes, url)));
     lines.extend(health.keepers.iter().map(|keepers| keepers.text.clone()));
+    let skip = |topic: &str, partition: i32, offset: i64| {
+        format!("`anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}`")
+    };
+    for failing in &health.failing_keys {
+        lines.push(failing.text.clone());
+        let mut stalls = health.stalls.iter();
+        // A stall has these commands below.
+        if stalls.any(|stall| {
+            stall.topic == failing.topic
+                && stall.partition == failing.partition
+                && stall.offset == failing.offset
+        }) {
+            continue;
+        }
+        let key = failing.key.as_ref().filter(|_| failing.may_suspend_key);
+        let suspend = key.map(|key| {
+            format!(
+                " `{}` stops the retries, and discards nothing.",
+                suspend_key_command(&health.group, key, url)
+            )
+        });
+        lines.push(format!(
+            "  {} prints the record, and {} skips it.{}",
+            print(&failing.topic, failing.partition, failing.offset, "json"),
+            skip(&failing.topic, failing.partition, failing.offset),
+            suspend.unwrap_or_default()
+        ));
+    }
     let mut offered = Vec::new();
     for stall in health
         .stalls
@@ -84,8 +112,9 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
         }
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
         lines.push(format!(
-            "  {} prints the record. Only if the member's log shows that it fails: `anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}` skips it.",
-            print(topic, partition, offset, "json")
+            "  {} prints the record. Only if the member's log shows that it fails: {} skips it.",
+            print(topic, partition, offset, "json"),
+            skip(topic, partition, offset)
         ));
     }
     for hot in &health.hot_keys {

@@ -95,6 +95,9 @@ pub(crate) struct GroupLine {
     /// Whether a key, a topic or a partition of it has a brake.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) braked_in_part: bool,
+    /// The records of its failing keys that are set aside.
+    #[serde(skip)]
+    pub(super) failing_records: u64,
     /// Slots on their way from one member to another.
     pub(super) moving_slots: u64,
     /// Sum of its committed offsets.
@@ -114,9 +117,12 @@ impl Picture {
             };
             line.is_share_group = row.kind == crate::client::SHARE;
             line.unread = row.unread;
+            line.failing_records = row.failing_records;
             if row.divided > 0 || line.is_share_group {
-                // Committed offsets stay at a suspended key.
-                let by_offsets = line.out_per_s.filter(|_| row.suspended_records == 0);
+                // Committed offsets stay at a suspended or failing key.
+                let by_offsets = line
+                    .out_per_s
+                    .filter(|_| row.suspended_records == 0 && row.failing_records == 0);
                 line.out_per_s = row.out_rate.or(by_offsets);
             }
             line.stalled = row.stalled_ms.is_some();

@@ -12,7 +12,7 @@ use ratatui::text::{Line, Span};
 use super::band::{NAME_MAX, SLOTS, bands, letter, name_of_partition, style_of};
 use super::picture::{GroupLine, Picture};
 use super::share_group;
-use super::words::{clamp, clock, cut, drain, seconds, speed, wrap};
+use super::words::{clamp, clock, cut, drain, failing_keys, seconds, speed, wrap};
 use crate::decisions::sentence;
 use crate::names::{name_of, with_names};
 use crate::output::{grouped, human_bytes, plural};
@@ -216,6 +216,8 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
             let details = wrap(&apart.details.join(" "), width);
             lines.extend(details.iter().map(|line| Line::raw(cut(line, width))));
         }
+        let failing = failing_keys(&health.failing_keys).flat_map(|text| wrap(&text, width));
+        lines.extend(failing.map(|line| Line::styled(cut(&line, width), bold)));
     }
     lines
 }
@@ -324,6 +326,8 @@ fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> 
         text.push_str(" suspended");
     } else if is_stuck {
         text.push_str(&format!(" stuck {}", seconds(group.stuck_seconds)));
+    } else if group.failing_records > 0 {
+        text.push_str(" failing");
     } else if group.deferring {
         text.push_str(" defers");
     } else if group.braked_in_part {

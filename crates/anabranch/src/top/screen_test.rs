@@ -45,6 +45,7 @@ fn partition() -> Partition {
         lag: 50_000,
         unread: Some(33_000),
         suspended_records: 0,
+        failing_records: 0,
         shares: vec![share(0, 0, 2047), share(1, 3072, 4095)],
         transits: vec![Transit {
             from: "id-0".to_owned(),

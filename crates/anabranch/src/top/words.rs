@@ -1,8 +1,23 @@
 //! Numbers, times and names in few characters.
 
+use anabranch_server::admin::model::FailingKey;
 use ratatui::text::Line;
 
+use crate::output::plural;
 use crate::time::format_time_ms;
+
+/// The failing keys for which the screen has room.
+const FAILING_KEYS_MAX: usize = 3;
+
+/// Returns the sentences on the first failing keys, and one that counts the others.
+pub(super) fn failing_keys(keys: &[FailingKey]) -> impl Iterator<Item = String> {
+    let (shown, others) = keys.split_at(keys.len().min(FAILING_KEYS_MAX));
+    let more = (!others.is_empty()).then(|| {
+        let count = plural(others.len() as u64, "more failing key");
+        format!("`anabranch group explain` lists {count}.")
+    });
+    shown.iter().map(|key| key.text.clone()).chain(more)
+}
 
 /// The time of day, in UTC.
 pub(super) fn clock(time_ms: i64) -> String {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::thread::scope;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::incident::{BACKLOG, Incident, cli, has};
 use crate::support::{Run, finish};
@@ -12,7 +12,35 @@ use crate::support::{Run, finish};
 /// The value and the offset of the record that [`Incident::stall_at`] adds.
 const BAD: usize = BACKLOG + 1;
 
+/// The first record of the key `k7` that fails, and the records of that key from there on.
+const FAILS_AT: usize = 207;
+const WAITING: usize = 18;
+
 impl Incident {
+    /// Lets the members go back to a record of `k7`, until they have processed all other keys.
+    fn with_failing_key(at_node: bool) -> Self {
+        let mut incident = Self::start(at_node);
+        incident.run("group enable g").expect(0);
+        incident.fails = |value| value == FAILS_AT;
+        incident.seeks_back = true;
+        incident.work_until(
+            "the other keys",
+            |_| true,
+            |incident| {
+                incident.processed.len() == 1 + BACKLOG - WAITING
+                    && incident.metric("anabranch_group_new_records") == Some(0.0)
+                    && incident.health()["failing_keys"][0]["state"] == "retried"
+            },
+        );
+        incident
+    }
+
+    /// Runs a command, while the members work.
+    fn text_of(&mut self, arguments: &str) -> String {
+        let line = format!("anabranch {arguments} -b {}", self.broker);
+        self.paste(&line).expect(0).text()
+    }
+
     /// Adds a record at which its member hangs, and a hundred good ones. Returns the health once that is a stall.
     fn stall_at(&mut self, key: &str) -> Value {
         self.fails = |value| value == BAD;
@@ -87,4 +115,101 @@ fn a_stall_of_a_group_that_is_not_enabled_names_its_key_and_offers_no_suspension
     let explained = incident.run("group explain g").expect(0).text();
     has(&explained, "has key \"acme\".");
     assert!(!explained.contains("--key"), "{explained}");
+}
+
+fn a_failing_key_is_listed_and_is_no_stall(at_node: bool) {
+    let mut incident = Incident::with_failing_key(at_node);
+    incident.expect_no_stall();
+    let health = incident.health();
+    let failing = &health["failing_keys"][0];
+    assert_eq!(health["failing_keys"].as_array().unwrap().len(), 1, "{health}");
+    assert_eq!(failing["key"]["text"], "k7");
+    assert_eq!(failing["offset"], FAILS_AT);
+    assert_eq!(failing["records"], WAITING);
+    assert!(failing["failing_ms"].as_u64() > Some(8_000), "{failing}");
+    assert_eq!(health["unread"], WAITING);
+    assert_eq!(health["apart"]["keys"], json!([]));
+    let group = incident.get("groups/g");
+    let mut members = group["members"].as_array().unwrap().iter();
+    let retrying = members.find(|member| member["member"] == failing["member"]);
+    assert_eq!(retrying.unwrap()["state"], "retrying", "{group}");
+    assert_eq!(group["partitions"][0]["failing_records"], WAITING);
+    let row = &incident.get("overview")["groups"][0];
+    assert_eq!(row["failing_records"], WAITING, "{row}");
+    assert_eq!(row["stalled_ms"], Value::Null, "{row}");
+
+    assert_eq!(incident.metric("anabranch_group_failing_keys"), Some(1.0));
+    assert!(incident.metric("anabranch_group_failing_key_seconds") > Some(8.0));
+    assert_eq!(incident.metric("anabranch_group_suspended_records"), None);
+    assert!(incident.metric("anabranch_group_desired_members") >= Some(2.0));
+    assert!(!incident.request("metrics", None).1.contains("k7"));
+
+    let listed = format!("key \"k7\" at offset {FAILS_AT} of jobs-0, with {WAITING} records waiting.");
+    let explained = incident.text_of("group explain g");
+    has(
+        &explained,
+        &format!("its lag is 0 records of quiet keys, and {WAITING} of failing keys."),
+    );
+    has(&explained, &listed);
+    assert!(
+        !explained.contains("stalled") && !explained.contains("Loud"),
+        "{explained}"
+    );
+    let screen = incident.text_of("top --once");
+    has(&Vec::from_iter(screen.split_whitespace()).join(" "), &listed);
+
+    incident.fails = |_| false;
+    incident.work_until(
+        "the recovery",
+        |_| true,
+        |incident| incident.processed.len() == 1 + BACKLOG && incident.health()["failing_keys"].is_null(),
+    );
+    assert!(
+        incident
+            .processed
+            .iter()
+            .filter(|value| *value % 100 == 7)
+            .is_sorted()
+    );
+    assert_eq!(incident.metric("anabranch_group_failing_keys"), None);
+}
+
+#[test]
+fn a_failing_key_is_listed_and_is_no_stall_on_the_own_log() {
+    a_failing_key_is_listed_and_is_no_stall(false);
+}
+
+#[test]
+fn a_failing_key_is_listed_and_is_no_stall_at_a_node() {
+    a_failing_key_is_listed_and_is_no_stall(true);
+}
+
+#[test]
+fn the_printed_command_skips_the_record_of_a_failing_key() {
+    let mut incident = Incident::with_failing_key(false);
+    let explained = incident.text_of("group explain g");
+    let command = printed(&explained, "anabranch group skip").expect(&explained);
+    incident.paste(command).expect(0);
+    incident.work_until(
+        "the rest of the key",
+        |_| true,
+        |incident| incident.processed.len() == BACKLOG && incident.health()["failing_keys"].is_null(),
+    );
+}
+
+#[test]
+fn the_printed_command_suspends_a_failing_key() {
+    let mut incident = Incident::with_failing_key(false);
+    let explained = incident.text_of("group explain g");
+    let command = printed(&explained, "anabranch group suspend g --key k7").expect(&explained);
+    incident.paste(command).expect(0);
+    incident.work_until(
+        "the end of the retries",
+        |_| true,
+        |incident| incident.metric("anabranch_group_failing_keys").is_none(),
+    );
+    has(
+        &incident.text_of("group explain g"),
+        &format!("its lag is 0 records of quiet keys, and {WAITING} suspended."),
+    );
 }

@@ -44,14 +44,20 @@ impl Incident {
         incident
     }
 
+    /// Checks that the one part with a brake is no stall, and needs no action.
+    fn expect_only_a_brake(&mut self) {
+        self.expect_no_stall();
+        assert_eq!(self.health()["action"], Value::Null);
+        assert_eq!(self.metric("anabranch_group_braked_parts"), Some(1.0));
+    }
+
     /// Lets the members work for as long as a stall needs to show, and checks that none does.
-    fn expect_no_stall(&mut self) {
+    pub(crate) fn expect_no_stall(&mut self) {
         let began = Instant::now();
         self.work_until("the time of a stall", |_| true, |_| began.elapsed() > STALL_TIME);
         let health = self.health();
         assert_eq!(health["condition"], "set-apart", "{health}");
         assert_eq!(health["stalls"], Value::Array(Vec::new()));
-        assert_eq!(health["action"], Value::Null);
         for name in ["stuck_seconds", "lag_seconds", "unprocessed_records"] {
             assert_eq!(
                 self.metric(&format!("anabranch_group_{name}")),
@@ -60,9 +66,8 @@ impl Incident {
             );
         }
         assert!(self.metric("anabranch_group_desired_members") <= Some(3.0));
-        assert_eq!(self.metric("anabranch_group_braked_parts"), Some(1.0));
         self.work_until(
-            "the age of the suspended records",
+            "the age of the records that are set apart",
             |_| true,
             |incident| incident.metric("anabranch_group_retention_used_ratio") > Some(0.0),
         );
@@ -71,7 +76,7 @@ impl Incident {
 
 fn a_suspended_key_is_named_and_is_no_stall(at_node: bool) {
     let mut incident = Incident::with_suspended_key(at_node);
-    incident.expect_no_stall();
+    incident.expect_only_a_brake();
     assert_eq!(
         incident.metric("anabranch_group_suspended_records"),
         Some(OF_KEY as f64)
@@ -139,7 +144,7 @@ fn a_suspended_key_is_named_and_is_no_stall_at_a_node() {
 fn a_suspended_partition_is_no_stall_and_cannot_be_skipped() {
     let mut incident = Incident::start(false);
     incident.suspend("elastic.brakes.topics=jobs:0=suspended");
-    incident.expect_no_stall();
+    incident.expect_only_a_brake();
     assert_eq!(
         incident.metric("anabranch_group_suspended_records"),
         Some(BACKLOG as f64)

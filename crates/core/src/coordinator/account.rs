@@ -30,8 +30,8 @@ pub struct CommittedLag {
     pub unstable: u64,
 }
 
-/// The records of a [`CommittedLag`] by their state. Each is either `done`, `waiting`, `deferred`, `loud`, `limited` or
-/// `suspended`.
+/// The records of a [`CommittedLag`] by their state. Each is either `done`, `waiting`, `deferred`, `loud`, `limited`,
+/// `failing` or `suspended`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionAccount {
     /// The records that faster slices have committed.
@@ -44,6 +44,8 @@ pub struct PartitionAccount {
     pub loud: u64,
     /// The records of keys and partitions with a rate limit.
     pub limited: u64,
+    /// The records of failing keys that are set aside.
+    pub failing: u64,
     /// The records of suspended keys and partitions, and of those that wait with them.
     pub suspended: u64,
     /// How many of the waiting records are in or after an open transaction.
@@ -56,6 +58,8 @@ pub struct PartitionAccount {
     pub slowed_from: Option<Offset>,
     /// Whether a suspension keeps the committed offset from moving.
     pub is_held: bool,
+    /// Whether a slot is set aside for a failing key, which may keep the committed offset from moving too.
+    pub has_failing_slot: bool,
 }
 
 /// A [`PartitionAccount`] with the records of each slot and brake.
@@ -76,6 +80,8 @@ pub enum SlotState {
     Loud,
     /// One of its keys, or its partition, has a rate limit.
     Limited,
+    /// Its key fails, and is set aside.
+    Failing,
     /// One of its keys is suspended.
     Suspended,
 }
@@ -134,14 +140,14 @@ impl PartitionAccount {
         self.loud + self.limited
     }
 
-    /// Returns the records that members may get.
+    /// Returns the records that members may get, without those of failing keys. More members help only with these.
     pub fn readable(&self) -> u64 {
         self.waiting + self.deferred + self.slowed()
     }
 
     /// Returns the records that no member has committed.
     pub fn unread(&self) -> u64 {
-        self.readable() + self.suspended
+        self.readable() + self.failing + self.suspended
     }
 
     fn add_slot(&mut self, lag: &SlotLag) {
@@ -149,6 +155,11 @@ impl PartitionAccount {
             SlotState::Suspended => {
                 self.is_held = true;
                 self.suspended += lag.records;
+                return;
+            }
+            SlotState::Failing => {
+                self.has_failing_slot = true;
+                self.failing += lag.records;
                 return;
             }
             _ if lag.records == 0 => return,
@@ -311,7 +322,8 @@ impl<'a> GroupAccount<'a> {
         wanted
     }
 
-    /// Returns the slots of a partition that are loud or have a braked key. A withheld one waits whole, and has none.
+    /// Returns the slots of a partition that are loud, or have a failing or braked key. A withheld one waits whole, and
+    /// has none.
     fn slots_apart(&self, topics: &dyn Topics, tp: TopicPartition) -> BTreeMap<Slot, SlotState> {
         let mut apart = BTreeMap::new();
         let has_boundary = || {
@@ -323,6 +335,11 @@ impl<'a> GroupAccount<'a> {
         }
         if let Some(later) = self.coordinator.elastic().tenants.later_slots(self.group.id, tp) {
             apart.extend(later.iter().map(|slot| (slot, SlotState::Loud)));
+        }
+        // Without members the records wait for one to start, like all others.
+        if self.group.members().next().is_some() {
+            let failing = self.coordinator.failing_slots(self.group.id, tp);
+            apart.extend(failing.iter().map(|slot| (slot, SlotState::Failing)));
         }
         for (part, brake) in &self.group.brakes().parts {
             let Some(slot) = self.slot_of(topics, tp, part) else {

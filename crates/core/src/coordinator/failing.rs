@@ -23,10 +23,15 @@ impl Coordinator {
         elastic.failing.report(group, &elastic.ownership, now.mono_ms)
     }
 
-    /// Returns the slots of a split partition that are set aside for failing keys.
+    /// Returns the slots of a split partition that are set aside for failing keys. The slot of a record whose key is not
+    /// known is left out: nothing lists it, so it has to show as a stall.
     pub fn failing_slots(&self, group: &str, key: TopicPartition) -> SlotSet {
-        let group = self.model().view(group);
-        self.elastic().ownership.failing_slots(group, key)
+        let split = self.model().view(group).split_cursor(key);
+        let aside = self.elastic().ownership.keys_aside(group, key);
+        let values = aside.into_iter().flat_map(KeysAside::keys);
+        values
+            .filter_map(|value| split?.slot_scheme().slot_of_value(value))
+            .collect()
     }
 
     /// Notes the records of a verdict that is counted, before the response leaves.

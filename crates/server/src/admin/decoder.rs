@@ -45,6 +45,10 @@ impl Decoder {
         }
     }
 
+    pub(super) fn has_registry(&self) -> bool {
+        self.registry.is_some()
+    }
+
     pub(super) fn is_spent(&self) -> bool {
         self.spent.get() >= TIME_BUDGET
     }

@@ -132,6 +132,7 @@ fn add_kafka_offsets(wish: &Wish, places: Vec<Place>, group: &mut Group) {
                 lag: 0,
                 unread: None,
                 suspended_records: 0,
+                failing_records: 0,
                 shares: Vec::new(),
                 transits: Vec::new(),
                 loose: Vec::new(),
@@ -161,6 +162,7 @@ fn add_accounts(broker: &Broker, in_kafka: &KafkaOffsets, group: &mut Group) {
             let account = account.unwrap_or_default();
             row.unread = Some(account.unread());
             row.suspended_records = account.suspended;
+            row.failing_records = account.failing;
         }
     });
 }

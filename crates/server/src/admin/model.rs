@@ -28,7 +28,7 @@ mod topic_changes;
 use serde::{Deserialize, Serialize};
 
 pub use crate::broker::cluster::{Cluster, ClusterKnot, ClusterNode, ClusterShard, Custody, DataFormat};
-pub use apart::{Apart, KeyApart};
+pub use apart::{Apart, FailingKey, FailingKeyState, KeyApart};
 pub use brakes::{
     BrakeTarget, BrakedPart, GroupBrakes, GroupLimits, ListedPart, NewLimit, PartName, PlannerSwitch,
     WaitingPartition,
@@ -138,6 +138,8 @@ pub enum MemberState {
     Paused,
     /// It has unread records, and has committed none for much longer than usual.
     Stuck,
+    /// It retries the failing keys that are set aside.
+    Retrying,
     /// Its partitions are being revoked.
     Leaving,
     /// It is a static member that restarts, or has no work and no connection. Its session has not expired.
@@ -156,6 +158,7 @@ impl MemberState {
             Self::Busy => "busy",
             Self::Paused => "paused",
             Self::Stuck => "stuck",
+            Self::Retrying => "retrying",
             Self::Leaving => "leaving",
             Self::Away => "away",
             Self::Other => "other",
@@ -188,6 +191,9 @@ pub struct Partition {
     /// Those of them that are suspended, or wait with a suspended key; absent if there are none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub suspended_records: u64,
+    /// Those of them that belong to failing keys which are set aside; absent if there are none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub failing_records: u64,
     /// The slices that members own, by slice id.
     pub shares: Vec<Share>,
     /// Slots in transit.

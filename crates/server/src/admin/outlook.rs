@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::model::{ListenerInfo, Overview};
 
 /// When a group's lag will be gone, by how it has changed in the last minute. Records that arrive count, and those of
-/// suspended keys, topics and partitions do not.
+/// failing keys and of suspended keys, topics and partitions do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Drain {

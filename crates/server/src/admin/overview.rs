@@ -164,7 +164,7 @@ pub(super) fn outlooks(
     let outlook = |node: &Node, row: &GroupRow| {
         let brakes = node.groups().brakes(&row.group);
         let is_stopped = brakes.is_suspended || row.members == 0 || row.stalled_ms.is_some();
-        let has_readable = row.unread > row.suspended_records;
+        let has_readable = row.unread > row.suspended_records.saturating_add(row.failing_records);
         let recent = has_readable.then(|| admin.monitor().recent(node, &row.group, visible));
         let mut parts = brakes.parts.keys();
         let outlook = GroupOutlook {
@@ -355,6 +355,7 @@ fn group(
         let account = reading.account(&progress);
         row.unread = row.unread.saturating_add(account.unread());
         row.suspended_records = row.suspended_records.saturating_add(account.suspended);
+        row.failing_records = row.failing_records.saturating_add(account.failing);
         if !progress.basis.is_committed() {
             continue;
         }

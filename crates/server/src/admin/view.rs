@@ -19,6 +19,7 @@ use super::state::Wish;
 use super::visibility::Visibility;
 use super::{bands, decisions};
 use crate::api::group_status::order_name;
+use crate::broker::apart::retrying_members;
 use crate::broker::{Broker, Core};
 
 /// A member without work keeps its rate for so long after its last commit.
@@ -104,6 +105,7 @@ fn members(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot, now
         .get(group)
         .and_then(|group| group.consumer());
     let stalls = monitor.stalls(core.node(), group, Some(snapshot));
+    let retrying = retrying_members(core.node(), now, group);
     let member = |(id, view): (&String, &MemberView)| {
         let state = consumer.and_then(|consumer| consumer.members.get(id));
         let member = state.map(|state| &state.member);
@@ -121,6 +123,12 @@ fn members(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot, now
                 .last_ms
                 .is_some_and(|last_ms| now.mono_ms >= last_ms + RATE_VALID_MS),
             _ => false,
+        };
+        let state = match state {
+            MemberState::Busy | MemberState::Stuck if stall.is_none() && retrying.contains(id) => {
+                MemberState::Retrying
+            }
+            state => state,
         };
         Member {
             member: id.clone(),
@@ -259,6 +267,7 @@ impl Place<'_> {
             lag,
             unread: None,
             suspended_records: 0,
+            failing_records: 0,
             shares,
             transits,
             loose,

@@ -1,11 +1,12 @@
-//! What a group has set apart from its other records: loud keys, and the keys and partitions that have a brake.
+//! What a group has set apart from its other records: loud and failing keys, and the keys and partitions that have a brake.
 //!
 //! Their records are in its account: see [`GroupProgress`](super::progress::GroupProgress).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_core::group::elastic::FailingKeyState;
 use anabranch_core::group::{Brakes, Part, Withheld};
-use anabranch_core::ids::TopicId;
+use anabranch_core::ids::{Now, TopicId};
 use anabranch_core::node::Node;
 use anabranch_core::slots::SlotSet;
 
@@ -47,6 +48,15 @@ impl GroupApart {
     pub(crate) fn has_whole(&self, topic: &str, key: Partition) -> bool {
         self.withheld.contains_key(&key) || self.limited_parts().any(|part| part.covers(topic, key.1))
     }
+}
+
+/// Returns the ids of the members that retry the failing keys which a group has set aside.
+pub(crate) fn retrying_members(node: &Node, now: Now, group: &str) -> BTreeSet<String> {
+    let failing = node.groups().failing_keys(now, group).into_iter();
+    BTreeSet::from_iter(failing.filter_map(|key| match key.state {
+        FailingKeyState::Retried { member_id } => Some(member_id),
+        FailingKeyState::InPlace | FailingKeyState::AwaitsTurn => None,
+    }))
 }
 
 /// Returns the slots of a partition that an operator has suspended, alone or with all others.

@@ -1,7 +1,8 @@
-//! Groups with loud keys, or with brakes on keys or partitions.
+//! Groups with loud or failing keys, or with brakes on keys or partitions.
 //!
-//! Their quiet keys have the series of a deferral's new records. What is suspended is left out of their age, their stalls
-//! and their demand for members. It forms a further scrape, whose trends give its age for the retention's ratio.
+//! Their quiet keys have the series of a deferral's new records. What is suspended, or set aside for a failing key, is left
+//! out of their age, their stalls and their demand for members. It forms a further scrape, whose trends give its age for the
+//! retention's ratio.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,15 +83,25 @@ impl Group {
             parts.any(|(part, brake)| part.key().is_some() && brake.records_per_second.is_some());
         for_loud.max(limits_a_key.into())
     }
+
+    /// Adds the retrying member to those that are `wanted` for the other records, if the group has one to spare. A failing
+    /// key asks for no further member, but without that one the other keys would wait behind it again.
+    pub(super) fn with_retrying_member(&self, wanted: u64) -> u64 {
+        let has_failing = self.read_places().any(|place| place.account.has_failing_slot);
+        let with_retrying = wanted.max(1).saturating_add(has_failing.into());
+        with_retrying.min(self.members as u64).max(wanted)
+    }
 }
 
-/// Returns the groups with suspended parts, as if they had only the partitions whose committed offsets stay at those.
-pub(super) fn suspended_records(scrape: &Scrape) -> Scrape {
+/// Returns the groups with suspended parts or failing keys that are set aside, as if they had only the partitions whose
+/// committed offsets stay at those.
+pub(super) fn held_records(scrape: &Scrape) -> Scrape {
     let groups = scrape.groups.iter().filter_map(|group| {
-        let held = group
-            .places
-            .iter()
-            .filter(|place| place.apart().is_some_and(|lag| lag.is_held));
+        let held = group.places.iter().filter(|place| {
+            place
+                .apart()
+                .is_some_and(|lag| lag.is_held || lag.has_failing_slot)
+        });
         let places = Vec::from_iter(held.map(|place| Place {
             topic: place.topic.clone(),
             stalled: None,
@@ -204,7 +215,7 @@ mod tests {
             };
             let mut outlook = trends[0].look(now, scrape, timestamp);
             outlook.add_new_records(trends[1].look(now, &new_records(scrape), timestamp));
-            outlook.add_suspended(trends[2].look(now, &suspended_records(scrape), timestamp));
+            outlook.add_suspended(trends[2].look(now, &held_records(scrape), timestamp));
             outlook
         });
         outlooks.reduce(|_, last| last).unwrap()
@@ -241,6 +252,46 @@ mod tests {
             found.desired["g"], 1,
             "one record a second arrives for the quiet keys"
         );
+    }
+
+    fn failing(records: u64, waiting_from: i64) -> PartitionAccount {
+        PartitionAccount {
+            waiting: 5,
+            waiting_from,
+            failing: records,
+            has_failing_slot: true,
+            ..PartitionAccount::default()
+        }
+    }
+
+    #[test]
+    fn a_failing_key_is_no_stall_and_has_an_age_only_for_the_retention() {
+        let found = outlook(&[
+            scrape(20_000, &[failing(19_000, 19_995)]),
+            scrape(100_000, &[failing(98_600, 99_995)]),
+        ]);
+        let topic = found.topics[&labels()];
+        assert_eq!(
+            (topic.stuck_s, topic.lag_s(), topic.unprocessed),
+            (0.0, Some(5.0), 5)
+        );
+        assert_eq!(found.suspended_lag_s[&labels()], 99_900.0);
+    }
+
+    #[test]
+    fn a_failing_key_keeps_its_retrying_member_and_asks_for_no_other() {
+        let desired = |members, waiting| {
+            let lag = PartitionAccount {
+                waiting,
+                ..failing(80_000, 89_000)
+            };
+            let mut scrape = scrape(90_000, &[lag]);
+            scrape.groups[0].members = members;
+            outlook(&[scrape]).desired["g"]
+        };
+        assert_eq!([desired(4, 0), desired(4, 5), desired(2, 5)], [2, 2, 2]);
+        assert_eq!(desired(1, 5), 1);
+        assert_eq!([desired(4, 1_200), desired(2, 1_200)], [3, 2]);
     }
 
     #[test]

@@ -245,14 +245,16 @@ impl Speed {
                     .members_needed()
                     .min((steady.members_needed() as f64 * confirmed_fraction).ceil() as u64)
                     .saturating_add(group.stalled_members as u64 + reserved);
-                all.members_needed()
+                let wanted = all
+                    .members_needed()
                     .saturating_add(reserved)
                     .min(useful.max(present))
                     .min(
                         group
                             .members_for_limit(member_per_s)
                             .saturating_add(group.keepers),
-                    )
+                    );
+                group.with_retrying_member(wanted)
             }
             None => present,
         };

@@ -83,7 +83,7 @@ impl Insight {
         wanted_new.truncate(READS_MAX);
         outlook.add_new_records(of_new);
         let mut of_suspended =
-            lock(&self.suspended_trends).look(now, &apart::suspended_records(scrape), timestamp);
+            lock(&self.suspended_trends).look(now, &apart::held_records(scrape), timestamp);
         let mut wanted_suspended = std::mem::take(&mut of_suspended.wanted);
         wanted_suspended.truncate(READS_MAX);
         outlook.add_suspended(of_suspended);

@@ -26,6 +26,7 @@ mod dead_letters;
 mod deferral;
 mod demand;
 mod elastic;
+mod failing_keys;
 mod groups;
 mod insight;
 mod limits;
@@ -75,7 +76,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 21] = [
+const ROWS: [&[Row]; 22] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -86,6 +87,7 @@ const ROWS: [&[Row]; 21] = [
     groups::ROWS,
     deferral::ROWS,
     apart::ROWS,
+    failing_keys::ROWS,
     own_names::ROWS,
     limits::ROWS,
     elastic::ROWS,
@@ -190,6 +192,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(groups::families(scrape, outlook));
     families.extend(deferral::families(scrape, outlook));
     families.extend(apart::families(scrape));
+    families.extend(failing_keys::families(scrape));
     families.extend(elastic::families(scrape));
     families.extend(limits::families(scrape));
     families.extend(ordering::families(broker));

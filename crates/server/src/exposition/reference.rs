@@ -27,6 +27,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Groups",
     "Groups with two lags",
     "Keys and partitions with a brake",
+    "Failing keys",
     "Topics and groups under names of our own",
     "Limits of groups",
     "Elastic groups",
@@ -67,7 +68,8 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 10] = [
+    const TIMES: [&str; 11] = [
+        "anabranch_group_failing_key_seconds",
         "anabranch_group_longest_stay_seconds",
         "anabranch_compaction_behind_seconds",
         "process_start_time_seconds",

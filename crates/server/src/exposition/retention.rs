@@ -12,7 +12,7 @@ use crate::broker::progress::Basis;
 use crate::broker::retention::{RetentionLimits, Uncommitted};
 
 rows! {
-    USED: Gauge "anabranch_group_retention_used_ratio" ["consumergroup", "topic"] "Age of the oldest record that is not committed, even a suspended one, over the topic's `retention.ms`, or the estimated size of a partition's lag over `retention.bytes` if that is more; from 1 on records can be deleted unread; 0 in a topic that the group no longer reads; absent without lag, without such a limit, and until it is known";
+    USED: Gauge "anabranch_group_retention_used_ratio" ["consumergroup", "topic"] "Age of the oldest record that is not committed, even one of a suspended or failing key, over the topic's `retention.ms`, or the estimated size of a partition's lag over `retention.bytes` if that is more; from 1 on records can be deleted unread; 0 in a topic that the group no longer reads; absent without lag, without such a limit, and until it is known";
 }
 
 fn uncommitted(place: &Place) -> Option<Uncommitted> {

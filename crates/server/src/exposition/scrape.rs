@@ -19,6 +19,7 @@ use anabranch_core::slots::SlotSet;
 
 use super::apart::Apart;
 use super::deferral::{self, Lags};
+use super::failing_keys::{self, FailingKeys};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::portions::SHORT_PORTION;
 use crate::broker::progress::{Basis, GroupProgress, Progress};
@@ -85,6 +86,8 @@ pub(super) struct Group {
     /// Its deferral, once the boundaries are stored.
     pub(super) deferral: Option<Box<DeferralReport>>,
     pub(super) apart: Apart,
+    /// By topic.
+    pub(super) failing_keys: BTreeMap<String, FailingKeys>,
     /// The partitions in which it has a committed offset, or records that wait for the first one.
     pub(super) places: Vec<Place>,
 }
@@ -261,6 +264,7 @@ impl Scrape {
                 brakes: node.groups().brakes(id),
                 order: node.order_of(id),
                 limiter: node.groups().group_limiter(now, id),
+                failing_keys: failing_keys::by_topic(node, now, id),
                 ..Group::default()
             });
         }
@@ -434,7 +438,7 @@ impl Place {
         self.is_apart.then_some(self.account)
     }
 
-    /// Returns the oldest offset that is unread, and not suspended.
+    /// Returns the oldest offset that is unread, and neither suspended nor of a failing key that is set aside.
     pub(super) fn from(&self) -> i64 {
         let readable_from = self.apart().and_then(|lag| {
             let waiting_from = (lag.waiting > 0).then_some(lag.waiting_from);

@@ -76,14 +76,15 @@ pub(super) struct Outlook {
     pub(super) bottlenecks: Vec<(String, Bottleneck)>,
     /// By group and topic: the age of the oldest new record of a group that defers, if that is known.
     pub(super) new_lag_s: BTreeMap<(String, String), f64>,
-    /// By group and topic: the age of the oldest record at which a suspension holds a committed offset, if that is known.
+    /// By group and topic: the age of the oldest record at which a suspension or a failing key holds a committed
+    /// offset, if that is known.
     pub(super) suspended_lag_s: BTreeMap<(String, String), f64>,
     /// What was not in memory.
     pub(super) wanted: Vec<Wanted>,
 }
 
 impl Outlook {
-    /// Adds the ages that the trends of [`suspended_records`](super::apart::suspended_records) show.
+    /// Adds the ages that the trends of [`held_records`](super::apart::held_records) show.
     pub(super) fn add_suspended(&mut self, suspended: Self) {
         let ages = suspended.topics.into_iter();
         self.suspended_lag_s
@@ -234,7 +235,7 @@ impl OfPlace {
         let sampled_end = before.map_or(place.end, |before| before.sampled_end);
         let apart = place
             .apart()
-            .map_or(0, |lag| lag.slowed().saturating_add(lag.suspended));
+            .map_or(0, |lag| lag.slowed() + lag.failing + lag.suspended);
         let sampled_apart = before.map_or(apart, |before| before.sampled_apart);
         let (arrivals_per_s, apart_per_s) = if sampled_ms >= WINDOW_MS {
             let arrived = (place.end - sampled_end).max(0).unsigned_abs();

@@ -24,6 +24,10 @@ const READ_ELSEWHERE: &[(&str, &str)] = &[
         "the coordinator, when it assigns partitions",
     ),
     (
+        "elastic.failing.key.ms",
+        "the coordinator, when a member goes back to a record",
+    ),
+    (
         "elastic.quiet.wait.ms",
         "the coordinator, when it chooses keepers",
     ),

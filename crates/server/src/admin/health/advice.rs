@@ -34,6 +34,9 @@ const LOST: &str = with_brakes!(
     "Members have gone recently. Unless they were stopped on purpose, check their logs before you start any."
 );
 
+pub(super) const FAILS_IN_PLACE: &str = "The member fails at this record, and its log shows why. The broker sets a failing \
+    key aside only if the group has a second member, other keys succeed, and the members have not been moved too often.";
+
 pub(super) const COMMON_STALL: &str = with_brakes!(
     "These are the first uncommitted records, and they may be good ones. Check the members' logs for a common cause, \
      such as a service that is down, or commits that have stopped."

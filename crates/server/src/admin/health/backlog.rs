@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use anabranch_core::elastic::{MemberState, Mode, Reading, Snapshot};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{Now, TopicId};
+use anabranch_core::slots::SlotSet;
 
 use super::diagnosis::{Facts, Pace, Splitting};
 use crate::admin::model::Stall;
@@ -14,7 +15,7 @@ use crate::admin::monitor::STALL_MS_MIN;
 use crate::admin::view;
 use crate::admin::visibility::Visibility;
 use crate::broker::Core;
-use crate::broker::apart::GroupApart;
+use crate::broker::apart::{GroupApart, retrying_members};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::progress::{Basis, GroupProgress};
 
@@ -48,6 +49,7 @@ pub(super) fn add_backlog(
         facts.unread += unread;
         facts.unstable += account.unstable;
         facts.slowed += account.slowed();
+        facts.failing += account.failing;
         facts.suspended += account.suspended;
         if one.basis == Basis::Start {
             facts.before_first_commit += unread;
@@ -100,9 +102,12 @@ pub(super) fn add_backlog(
                     }
                 }
                 Reading::Divided(split) => {
+                    let failing = node.groups().failing_slots(&group, (*id, *partition));
+                    let counts = |slots: &SlotSet| failing.is_empty() || !slots.is_subset(&failing);
+                    let mut loose = split.loose.iter().filter(|loose| counts(&loose.slots));
                     is_all_owned &= split.transits.iter().all(|transit| transit.remaining == 0)
-                        && split.loose.iter().all(|loose| loose.remaining == 0);
-                    for (holder, slice) in &split.shares {
+                        && loose.all(|loose| loose.remaining == 0);
+                    for (holder, slice) in split.shares.iter().filter(|(_, slice)| counts(&slice.slots)) {
                         *loads.entry(holder).or_default() += slice.remaining;
                     }
                 }
@@ -146,7 +151,8 @@ pub(super) fn add_backlog(
         .min()
         .map(|(_, id)| id.clone());
     facts.downstream_limit = node.groups().downstream_limit(&group);
-    let mut members = snapshot.members.iter();
+    let retrying = retrying_members(node, now, &group);
+    let mut members = snapshot.members.iter().filter(|(id, _)| !retrying.contains(*id));
     facts.is_behind = members.any(|(id, member)| member.progress.is_behind && reads_quiet_keys(id));
     facts.is_capped = fullest
         .and_then(|(most, id)| Some((most, snapshot.topics.get(&id)?)))

@@ -23,7 +23,7 @@ pub(super) fn diagnose(health: &mut Health, deferral: &Deferral, speed_up: &str,
     if !advances {
         return;
     }
-    let outlook = outlook(health.drain, suspended);
+    let outlook = outlook(health.drain, suspended, 0);
     health.summary = format!("{}{outlook}", deferral.summary);
     health.action = match &deferral.waits_for {
         Some(why) if !deferral.is_pending() => Some(format!("Its end waits because {why}.")),

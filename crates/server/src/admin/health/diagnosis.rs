@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_core::group::elastic::Limiter;
 use anabranch_core::key_text;
 
-use super::advice::{COMMON_STALL, LOST_AFTER_SPLIT};
+use super::advice::{COMMON_STALL, FAILS_IN_PLACE, LOST_AFTER_SPLIT};
 use super::keepers::member_name;
 use super::ordering::{hot_key_action, hot_key_name};
 use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
@@ -103,7 +103,7 @@ pub(super) struct Facts {
     pub(super) without_offset: Option<String>,
     /// The records at which the owners of such partitions started. They are no proof of a stall: some groups never commit.
     pub(super) uncommitted_starts: Vec<Stall>,
-    /// The unread records that show whether the members keep up: without the unstable, slowed and suspended ones.
+    /// The unread records that show whether the members keep up: without the unstable ones, and those set apart.
     pub(super) unread: u64,
     /// Those of them in partitions without a committed offset.
     pub(super) before_first_commit: u64,
@@ -111,6 +111,8 @@ pub(super) struct Facts {
     pub(super) unstable: u64,
     /// The unread records that are loud or limited.
     pub(super) slowed: u64,
+    /// The unread records of failing keys that are set aside.
+    pub(super) failing: u64,
     pub(super) suspended: u64,
     /// Whether the planner sees no member behind, and a stream has brought all unread records since their commits.
     pub(super) keeps_up: bool,
@@ -179,7 +181,7 @@ impl Facts {
                 self.group, diagnosis.predicate
             ),
             action: diagnosis.action.map(str::to_owned),
-            unread: self.readable() + self.suspended,
+            unread: self.readable() + self.failing + self.suspended,
             group: self.group,
             stalls: self.stalls,
             hot_keys: self.hot_keys,
@@ -187,7 +189,7 @@ impl Facts {
         }
     }
 
-    /// Returns the unread records that are not suspended.
+    /// Returns the unread records that are neither suspended nor set aside.
     fn readable(&self) -> u64 {
         self.unread + self.unstable + self.slowed
     }
@@ -202,7 +204,7 @@ impl Facts {
 
     /// Diagnoses a group that does not advance, or not everywhere.
     fn standstill(&self) -> Option<Diagnosis> {
-        let unread = plural(self.readable() + self.suspended, "unread record");
+        let unread = plural(self.readable() + self.failing + self.suspended, "unread record");
         if self.client_ids.is_empty() {
             let (here, action) = if self.may_be_elsewhere {
                 (
@@ -266,6 +268,8 @@ impl Facts {
             AWAITS_POLL
         } else if stall.at_gap {
             AT_GAP
+        } else if others.is_empty() && stall.is_failing {
+            FAILS_IN_PLACE
         } else if others.is_empty() {
             "This is the first uncommitted record, and it may be a good one. The member's log shows whether it fails there, fails at a later one, or has only stopped committing."
         } else {
@@ -412,12 +416,14 @@ impl Facts {
     }
 }
 
-/// Returns a sentence on a drain time, after a space; nothing without one. It says if `suspended` records are left out.
-pub(super) fn outlook(drain: Option<Drain>, suspended: u64) -> String {
-    let subject = if suspended > 0 {
-        "Apart from the suspended records, it"
-    } else {
-        "It"
+/// Returns a sentence on a drain time, after a space; nothing without one. It says if `suspended` records or
+/// those of `failing` keys are left out.
+pub(super) fn outlook(drain: Option<Drain>, suspended: u64, failing: u64) -> String {
+    let subject = match (suspended, failing) {
+        (0, 0) => "It",
+        (_, 0) => "Apart from the suspended records, it",
+        (0, _) => "Apart from the failing keys, it",
+        _ => "Apart from the suspended records and the failing keys, it",
     };
     match drain.map(|drain| drain.empty_in_ms) {
         Some(Some(ms)) => format!(" {subject} will have caught up in about {}.", duration(ms)),

@@ -11,6 +11,7 @@ mod checked_items;
 mod deferral;
 mod diagnosis;
 mod enabling;
+mod failing_keys;
 mod failing_records;
 mod fetch_limits;
 mod former_topics;
@@ -248,6 +249,20 @@ pub(super) async fn take(
             health.stalls.clear();
         }
     });
+    let failing = broker.with(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        failing_keys::find(
+            core.node(),
+            now,
+            &health.group,
+            &in_kafka,
+            &apart::Viewer {
+                visible: &visible,
+                may_read: &may_read,
+            },
+        )
+    });
+    failing_keys::describe(&mut health, failing, &client_ids, &admin, &broker).await?;
     stalled_keys::describe(&mut health, &admin, &broker).await?;
     retention::describe(&mut health, &broker, &visible, &in_kafka).await?;
     Ok(health)

@@ -57,6 +57,9 @@ pub struct Health {
     pub retention_warning: Option<String>,
     /// Up to 20 records at which the group does not advance, the longest wait first.
     pub stalls: Vec<Stall>,
+    /// The keys whose records keep failing, the longest failure first; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_keys: Vec<super::FailingKey>,
     /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.
     pub hot_keys: Vec<HotKey>,
     /// Sentences on the order that the group keeps: its ordering keys, records that lack them, signs in topics that
@@ -82,7 +85,7 @@ pub struct Health {
     /// The two lags and the keepers of a group that defers its backlog; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferral: Option<super::Deferral>,
-    /// The lags and the keepers of a group with loud keys, or with brakes on keys or partitions; else absent.
+    /// The lags and the keepers of a group with loud or failing keys, or with brakes on keys or partitions; else absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apart: Option<super::Apart>,
 }
@@ -154,6 +157,9 @@ pub struct Stall {
     /// Whether the member has not polled since an earlier record was skipped. It has not come to this one, which cannot be skipped.
     #[serde(default)]
     pub needs_restart: bool,
+    /// Whether the broker has seen a member fail at this very record; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_failing: bool,
     /// Whether this user may read the record over HTTP.
     pub may_read: bool,
     /// The value of the record's ordering key, or else its key; absent if it has none, or this user may not read it.

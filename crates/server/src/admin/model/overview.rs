@@ -140,6 +140,9 @@ pub struct GroupRow {
     /// Those of them in suspended keys, topics and partitions; absent if there are none.
     #[serde(default, skip_serializing_if = "super::is_zero")]
     pub suspended_records: u64,
+    /// Those of them that belong to failing keys which are set aside; absent if there are none.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub failing_records: u64,
     /// Records per second that it processes; `None` until measured.
     pub out_rate: Option<f64>,
     /// Whether an operator has paused the planner for the group.

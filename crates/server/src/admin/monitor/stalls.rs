@@ -98,7 +98,7 @@ pub(super) struct Position {
 }
 
 /// Returns the positions of a group in a partition. Suspended records have none, nor has a member that has yet to revoke
-/// them: it may be failing at one.
+/// them: it may be failing at one. Failing keys that are set aside have none either, unless other keys wait for them.
 pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Vec<Position> {
     let lowest = progress.committed.max(progress.start);
     let suspended = suspended_slots(node, group, &progress.topic.name, progress.key());
@@ -111,8 +111,14 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
             slice: None,
         }];
     };
+    let barrier = node.groups().barrier_ahead(group, progress.key());
+    let failing = match barrier {
+        Some(_) => SlotSet::empty(),
+        None => node.groups().failing_slots(group, progress.key()),
+    };
+    let excused = suspended.union(&failing);
     let mut positions = Vec::new();
-    let mut unowned = SlotSet::all().difference(&suspended);
+    let mut unowned = SlotSet::all().difference(&excused);
     for view in node
         .groups()
         .chains(group, (progress.topic.id, progress.partition))
@@ -127,7 +133,8 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
                 .rev()
                 .for_each(|slice| pieces.merge(&slice.pieces));
             unowned.remove_all(&view.movable.slots());
-            if !chain.slots().is_disjoint(&suspended) {
+            let is_retrying = !failing.is_empty() && chain.slots().is_subset(&failing);
+            if is_retrying || !chain.slots().is_disjoint(&suspended) {
                 unowned.remove_all(&chain.slots());
                 continue;
             }
@@ -137,8 +144,8 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
             });
         }
     }
-    // The committed offset stays at a suspended slot.
-    let lowest = if suspended.is_empty() {
+    // The committed offset stays at a suspended or failing slot.
+    let lowest = if excused.is_empty() {
         lowest
     } else {
         let resume = node.groups().resume_points(group, progress.key());
@@ -154,10 +161,7 @@ pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Ve
         });
     }
     // A slice that is done up to a barrier waits for the others, and not for its member.
-    if let Some(barrier) = node
-        .groups()
-        .barrier_ahead(group, (progress.topic.id, progress.partition))
-    {
+    if let Some(barrier) = barrier {
         positions.retain(|position| position.offset < barrier.offsets.start);
     }
     positions
@@ -229,6 +233,7 @@ pub(super) fn current(
 ) -> Vec<Stall> {
     let reading = GroupProgress::new(node, group, now);
     let calls_ms = node.groups().stall_after_ms(now, group).unwrap_or(0);
+    let failing = node.groups().failing_keys(now, group);
     let mut stalls = Vec::new();
     for (place @ ((topic, partition), _), wait) in waits {
         let (Some(offset), Some(named)) = (wait.stalled_at(), node.topic_by_id(*topic)) else {
@@ -270,6 +275,9 @@ pub(super) fn current(
                     member,
                     commits_elsewhere,
                     needs_restart: pending_ms.is_some(),
+                    is_failing: failing
+                        .iter()
+                        .any(|key| key.partition == place.0 && key.offset == offset),
                     ..Stall::default()
                 });
             }

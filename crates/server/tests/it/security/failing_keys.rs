@@ -22,7 +22,7 @@ async fn health(server: &TestServer) -> Value {
 }
 
 #[tokio::test]
-async fn the_key_of_a_stall_is_named_only_with_read_on_the_topic() {
+async fn the_key_at_which_a_lone_member_fails_is_named_only_with_read_on_the_topic() {
     let server = start(http_too).await;
     let mut admin = Client::connect(server.endpoint()).await;
     enable(&server).await;
@@ -41,9 +41,15 @@ async fn the_key_of_a_stall_is_named_only_with_read_on_the_topic() {
         server.tick().await;
         member.follow().await;
         member.client.fetch("t", 0, 3, 0).await;
-        health(&server).await["stalls"][0]["key"]["text"] == KEY
+        let health = health(&server).await;
+        health["stalls"][0]["key"]["text"] == KEY && health["failing_keys"][0]["key"]["text"] == KEY
     })
     .await;
+    let named = health(&server).await;
+    assert_eq!(named["condition"], "stalled", "{named}");
+    assert_eq!(named["stalls"][0]["is_failing"], true);
+    assert_eq!(named["failing_keys"][0]["state"], "in-place");
+    assert_eq!(named["failing_keys"][0]["records"], 7);
 
     grant(
         &mut admin,
@@ -53,6 +59,7 @@ async fn the_key_of_a_stall_is_named_only_with_read_on_the_topic() {
     let described = health(&server).await;
     assert_eq!(described["stalls"][0]["offset"], 3, "{described}");
     assert_eq!(described["stalls"][0]["may_suspend_key"], Value::Null);
+    assert_eq!(described["failing_keys"][0]["offset"], 3, "{described}");
     let reads = ROUTES
         .iter()
         .filter(|(method, path, _)| *method == "GET" && !path.contains("/events"));
@@ -61,4 +68,7 @@ async fn the_key_of_a_stall_is_named_only_with_read_on_the_topic() {
         let response = get(&server, &path).await;
         assert!(!response.contains(KEY), "{path}: {response}");
     }
+
+    grant(&mut admin, &[(Group, Describe)]).await;
+    assert_eq!(health(&server).await["failing_keys"], Value::Null);
 }

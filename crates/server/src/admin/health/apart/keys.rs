@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anabranch_core::group::account::SlotLag;
+use anabranch_core::group::account::{SlotLag, SlotState};
 use anabranch_core::group::{Part, PartBrake};
 use anabranch_core::ids::{Offset, TopicId};
 use anabranch_core::node::Node;
@@ -52,7 +52,7 @@ struct SlotPlace {
     sampled: SampledSlot,
 }
 
-/// Returns an entry for each braked key, and one for each other slot that is set apart and has records.
+/// Returns an entry for each braked key, and one for each loud slot that has records.
 pub(super) fn find(
     node: &Node,
     group: &str,
@@ -103,7 +103,7 @@ pub(super) fn find(
                 add(entry, sees_keys);
                 is_braked = true;
             }
-            if !is_braked && lag.records > 0 {
+            if !is_braked && lag.records > 0 && lag.state != SlotState::Failing {
                 add(loud.entry(lag.slot).or_default(), (viewer.may_read)(&topic.name));
             }
         }

@@ -1,5 +1,5 @@
-//! The state of a group with loud keys, or with brakes on keys or partitions. The sum of its lags shows neither a backlog
-//! nor its end, so the diagnosis goes by the quiet records, and this adds the others.
+//! The state of a group with loud or failing keys, or with brakes on keys or partitions. The sum of its lags shows neither
+//! a backlog nor its end, so the diagnosis goes by the quiet records, and this adds the others.
 
 mod keys;
 mod partitions;
@@ -37,6 +37,7 @@ pub(super) struct Report {
     document: Apart,
     has_keys: bool,
     has_slowed: bool,
+    has_failing: bool,
     has_suspended: bool,
     /// The slots that are set apart in each partition that has some.
     by_partition: BTreeMap<(TopicId, i32), Vec<SlotLag>>,
@@ -73,6 +74,8 @@ impl Report {
                 let lag = account.total;
                 document.quiet_records += lag.waiting + lag.deferred;
                 document.slowed_records += lag.slowed();
+                document.failing_records += lag.failing;
+                report.has_failing |= lag.has_failing_slot;
                 document.suspended_records += lag.suspended;
                 if !account.slots.is_empty() {
                     report.by_partition.insert(progress.key(), account.slots);
@@ -131,6 +134,9 @@ impl Report {
         if self.has_slowed {
             lags.push(format!("{} {slowed}", grouped(document.slowed_records)));
         }
+        if self.has_failing {
+            lags.push(format!("{} of failing keys", grouped(document.failing_records)));
+        }
         if self.has_suspended {
             lags.push(format!("{} suspended", grouped(document.suspended_records)));
         }
@@ -154,7 +160,7 @@ impl Report {
         let lags = self.lags();
         let document = &mut self.document;
         if BY_LAG.contains(&health.condition.as_str()) {
-            let outlook = outlook(health.drain, document.suspended_records);
+            let outlook = outlook(health.drain, document.suspended_records, document.failing_records);
             health.summary = format!("Group {} {what}: its lag is {lags}.{outlook}", health.group);
             CONDITION.clone_into(&mut health.condition);
         } else {
