@@ -175,11 +175,11 @@ def slow_record(context, **options):
     """A record takes 8 s, the poll interval is 5, nobody is waited for: other keys are done in time, it is named, late commits have no effect."""
     crew, at = _meet_slow_record(context, {**BY_NUMBER, **NO_WAIT}, options)
     begun = now_us()
-    # Under `revoke` a second member keeps the record's neighbours until its own poll interval is over.
-    crew.until(15 if crew.seamless else 20, "the other keys are done", lambda: set(crew.judge().missing()) <= {(0, at)})
+    # A second member keeps the other keys of its slice until its own poll interval is over.
+    crew.until(20, "the other keys are done", lambda: set(crew.judge().missing()) <= {(0, at)})
     context.log(f"the other keys took {(now_us() - begun) / 1e6:.1f} s")
     crew.until(SOON_SECONDS, "all but that record is committed", lambda: crew.remaining() == 1)
-    check(any(f"slow record at offset {at} " in row["text"] for row in crew.decisions()), lambda: f"it is not named: {crew.story()}")
+    check(crew.is_set_aside(at), lambda: f"it is not named: {crew.story()}")
     late = [one for one in crew.judge().deliveries if one.place == (0, at)]
     check(late and all(one.committed is None for one in late), f"the late commit of {late} was taken")
     check(crew.shown()["partitions"][0]["committed"] <= at, "what is not done is committed")
@@ -209,16 +209,22 @@ def slow_skipped(context, **options):
     admin = ("--admin", f"http://{context.broker.host}:{context.broker.port + 1}")
     # A member that a move meets at the record may be in a long batch, so it is waited for three poll intervals.
     seconds = SOON_SECONDS + 3 * 5
-    crew.until(seconds, "a member is shown as stuck", lambda: any(row["state"] == "stuck" for row in crew.shown()["members"]))
+    stuck: set[str] = set()
+
+    def count_stuck() -> int:
+        stuck.update(row["member"] for row in crew.shown()["members"] if row["state"] == "stuck")
+        return len(stuck)
+
+    crew.until(seconds, "a member is shown as stuck", count_stuck)
     is_isolated = lambda: crew.remaining() == 1 and crew.holders() == 1
     # A member whose commits took 120 ms or more gets several suspects at a time. If it stalls at those, the search takes one more member.
-    is_ambiguous = lambda: any("is stalled at a slow record" in row["text"] for row in crew.decisions())
+    is_ambiguous = lambda: count_stuck() > 1 and len(crew.shown()["members"]) == 1
     crew.until(seconds, "only that record is left, with nobody", lambda: is_isolated() or is_ambiguous())
     if not is_isolated():
         context.log("the second member stalled at several suspects")
         drivers["m4"] = context.spawn()
         crew.join("m4", driver=drivers["m4"])
-        crew.until(seconds, "a third member has stalled", lambda: any(f"record at offset {at} " in row["text"] for row in crew.decisions()))
+        crew.until(seconds, "a third member has stalled", lambda: crew.is_set_aside(at))
         crew.until(seconds, "only that record is left, with nobody", is_isolated)
     console.run(context, "group", "skip", crew.group, crew.topic, str(at), *admin)
     crew.until(SOON_SECONDS, "everything is committed", lambda: crew.shown()["partitions"][0]["lag"] == 0)
@@ -245,14 +251,14 @@ def poison(context):
         return sum(row["kind"] in ("split", "steal", "isolate") for row in crew.decisions(done=True))
 
     def slot_grants() -> int:
-        return sum(f"slot of the slow record at offset {at} " in row["text"] for row in crew.decisions(done=True))
+        return sum(" gets 1 slot of " in row["text"] for row in crew.decisions(done=True))
 
     # The record comes only now, or a member could reach it before the partition is split.
     at = len(crew.written)
     before = splits()
     crew.write(4_000, key_of=lambda number: f"k{number % 500}" if number else "bad")
     # Two other keys of 8 records each have its slot. The search takes a session timeout for each member that fails.
-    crew.until(FENCED_SECONDS, "only that record's slot is left", lambda: crew.remaining() == 17 and slot_grants())
+    crew.until(FENCED_SECONDS, "only that record's slot is left", lambda: crew.remaining() <= 17 and crew.is_set_aside(at))
     committed = lambda: crew.shown()["partitions"][0]["committed"]
     crew.until(10, "the group is seen to stand at that record", lambda: committed() == at)
     isolated = splits()

@@ -37,6 +37,7 @@ mod elastic;
 mod enabling;
 #[cfg(test)]
 mod failing_keys;
+#[cfg(test)]
 mod figures;
 #[cfg(test)]
 mod groups;

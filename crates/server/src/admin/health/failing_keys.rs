@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anabranch_core::cursor::Divided;
 use anabranch_core::group::account::{ItemizedAccount, SlotState};
 use anabranch_core::group::elastic;
 use anabranch_core::ids::{Now, TopicId};
@@ -49,7 +50,7 @@ impl KeyFailures {
         if let Some(lag) = lags.find(|lag| Some(lag.slot) == slot && lag.state == SlotState::Failing) {
             self.records += lag.records;
         } else if self.places.iter().any(is_here) {
-            let chains = progress.split.into_iter().flat_map(|split| split.chains());
+            let chains = progress.split.into_iter().flat_map(Divided::chains);
             let mut slices = chains.map(|(_, chain)| chain.slots());
             let slice = slices.find(|slots| slot.is_some_and(|slot| slots.contains(slot)));
             let of_slice = slice.and_then(|slots| partition.reading.records_of(progress, &[slots]).pop());

@@ -211,7 +211,7 @@ impl Retrying {
         for (index, request) in requests {
             let verdict = verdicts.iter().find(|verdict| verdict.index == index).cloned();
             let verdict = verdict.unwrap_or_else(|| FetchVerdict::new(index, request));
-            polled.push((request.key, self.read(&caller, verdict, most)));
+            polled.push((request.key, self.read(&caller, &verdict, most)));
         }
         let fails =
             |tp: TopicPartition, at: &SliceOffset| self.failing.contains(&self.key(tp.1, at.offset()));
@@ -227,7 +227,7 @@ impl Retrying {
     }
 
     /// Responds to one partition of a Fetch.
-    fn read(&mut self, caller: &Caller, verdict: FetchVerdict, most: usize) -> Vec<SliceOffset> {
+    fn read(&mut self, caller: &Caller, verdict: &FetchVerdict, most: usize) -> Vec<SliceOffset> {
         let tp = verdict.request.key;
         if verdict.screening != Screening::Serve || verdict.room() == 0 {
             return Vec::new();
