@@ -166,7 +166,8 @@ impl Failing {
     fn note_fetch(&mut self, sources: FetchSources<'_>, caller: &Caller, verdict: &FetchVerdict) {
         let tp = verdict.request.key;
         let connection = caller.connection;
-        let (Some(at), Some(groups)) = (verdict.position(), self.by_topic.get(&tp.0)) else {
+        let Some(at) = verdict.position() else { return };
+        let Some(groups) = self.by_topic.get(&tp.0) else {
             return;
         };
         let reader = self.readers.get(connection);
@@ -231,7 +232,8 @@ impl Failing {
             let value = || sent.key_in(group, sources.topics);
             keys.name(&Subject::Slot(tp, first.slot), first.offset, value);
         }
-        let (Some(reader), Some(last)) = (self.readers.get_mut(connection), sent.offsets().last()) else {
+        let Some(last) = sent.offsets().last() else { return };
+        let Some(reader) = self.readers.get_mut(connection) else {
             return;
         };
         let is_portion = reader.awaits_portion(tp);
