@@ -155,7 +155,8 @@ fn a_failing_key_is_listed_and_is_no_stall(at_node: bool) {
         !explained.contains("stalled") && !explained.contains("Loud"),
         "{explained}"
     );
-    let screen = incident.text_of("top --once");
+    let top = format!("anabranch top --once --admin http://{}", incident.http);
+    let screen = incident.paste(&top).expect(0).text();
     has(&Vec::from_iter(screen.split_whitespace()).join(" "), &listed);
 
     incident.fails = |_| false;

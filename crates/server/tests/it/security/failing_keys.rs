@@ -22,11 +22,13 @@ async fn health(server: &TestServer) -> Value {
 }
 
 #[tokio::test]
-async fn the_key_at_which_a_lone_member_fails_is_named_only_with_read_on_the_topic() {
+async fn a_failing_key_is_named_only_with_read_on_the_topic() {
     let server = start(http_too).await;
     let mut admin = Client::connect(server.endpoint()).await;
     enable(&server).await;
-    admin.create_topic("t", 1, &[("retention.ms", "-1")]).await;
+    // With one slice the key stays in place, so it is both failing and the key of a stall.
+    let settings = [("retention.ms", "-1"), ("elastic.slices.max", "1")];
+    admin.create_topic("t", 1, &settings).await;
     let mut bad = BatchBuilder::new();
     bad.append(3, Some(KEY.as_bytes()), Some(b"a job"), &[]);
     for batch in [numbered(0..3), bad.finish().unwrap(), numbered(4..10)] {
@@ -35,11 +37,13 @@ async fn the_key_at_which_a_lone_member_fails_is_named_only_with_read_on_the_top
     let mut member = Member::enter(&server, LIBRDKAFKA).await;
     member.client.fetch("t", 0, 0, 0).await;
     member.commit(3).await;
+    let mut other = member.admit(&server).await;
 
     grant(&mut admin, &[(Group, Describe), (Topic, Read)]).await;
     until(async || {
         server.tick().await;
         member.follow().await;
+        other.follow().await;
         member.client.fetch("t", 0, 3, 0).await;
         let health = health(&server).await;
         health["stalls"][0]["key"]["text"] == KEY && health["failing_keys"][0]["key"]["text"] == KEY
