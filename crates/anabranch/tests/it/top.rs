@@ -175,13 +175,10 @@ fn a_picture_of_the_broker_on_a_terminal_as_text_and_as_json() {
 
     let mut top = Terminal::start(&["top", "--admin", &world.http, "--interval", "1"], &[]);
     top.until("the picture", |text| {
-        text.contains("> billing") && text.contains("A app-1")
+        text.contains("> billing")
+            && text.contains("A app-1")
+            && text.lines().last().is_some_and(|line| line.contains("q quit"))
     });
-    assert!(
-        top.text().lines().last().unwrap().contains("q quit"),
-        "{}",
-        top.text()
-    );
     assert!(top.screen.lock().unwrap().screen().alternate_screen() && top.has_colours());
     top.press("?");
     top.until("the keys", |text| text.contains("hold the picture"));
