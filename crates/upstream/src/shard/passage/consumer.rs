@@ -83,7 +83,9 @@ impl<H: Host> Forwarder<H> {
         mut request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
         request.member_epoch = self.epoch_in_kafka(&request.member_id, request.member_epoch);
-        let (group, id, epoch) = (&request.group_id, &request.member_id, request.member_epoch);
+        let group = &request.group_id;
+        let id = &request.member_id;
+        let epoch = request.member_epoch;
         if epoch > 0 && !self.is_member(group, id) {
             return fenced();
         }

@@ -76,7 +76,9 @@ impl<H: Host> Forwarder<H> {
         login: Option<&Cluster>,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<StreamsGroupHeartbeatResponse, Refused> {
-        let (group, id, epoch) = (&request.group_id, &request.member_id, request.member_epoch);
+        let group = &request.group_id;
+        let id = &request.member_id;
+        let epoch = request.member_epoch;
         if epoch > 0 && !self.is_member(group, id) {
             return Err(fenced());
         }
