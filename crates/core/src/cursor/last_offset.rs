@@ -90,4 +90,11 @@ impl Step<'_> {
             live.processed = Some(at);
         }
     }
+
+    /// Takes [`Self::note_processed`] back.
+    pub fn note_unprocessed(&mut self, name: SliceId) {
+        if let Some(live) = self.live.chains.get_mut(&name) {
+            live.processed = None;
+        }
+    }
 }

@@ -119,7 +119,14 @@ impl Delivery {
         if cursor.is_some_and(|(split, live)| split.is_beyond_delivered(live, from)) {
             self.gaps.sought(group.id, (tp, plan.chain), from);
         }
-        let reserved = ownership.edit_cursor(group, tp, |edit| edit.reserve(plan, records, end));
+        let is_at_commit =
+            cursor.is_some_and(|cursor| self.last_offsets.reading((group.id, tp), cursor, plan));
+        let reserved = ownership.edit_cursor(group, tp, |edit| {
+            if is_at_commit {
+                edit.note_unprocessed(plan.chain);
+            }
+            edit.reserve(plan, records, end)
+        });
         // A reservation changes no member's slice, so it wakes no fetch.
         group.effects().moved.remove(&tp);
         let reserved = reserved.unwrap_or(Err(Refusal::Stale))?;

@@ -4,11 +4,12 @@
 //! hold the group's committed offset down and prevent the merge.
 //!
 //! The gaps in a slice give the habit away. A correct commit follows a record, so sooner or later it names an offset
-//! without one, and it does not name the first record after a gap.
+//! without one, and it does not name the first record after a gap. A member that has gone back to a record which fails
+//! does name that, but it also asks for the record again.
 
 use std::collections::BTreeMap;
 
-use crate::cursor::{ChainState, CommitTarget, Divided, Live, Position, SliceId};
+use crate::cursor::{ChainState, CommitTarget, Divided, Live, Position, ReadPlan, SliceId};
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupEdit, TopicPartition};
 
@@ -54,6 +55,11 @@ impl Signs {
 }
 
 impl GroupSigns {
+    fn add(&mut self, member_id: &str, target: CommitTarget) {
+        self.all.add(target);
+        self.members.entry(member_id.to_owned()).or_default().add(target);
+    }
+
     fn commits_last(&self, member_id: &str) -> bool {
         let own = self.members.get(member_id).and_then(|own| own.commits_last());
         own.or(self.all.commits_last()) == Some(true)
@@ -82,9 +88,31 @@ impl LastOffsetCommits {
         let signs = self.groups.entry(group.to_owned()).or_default();
         signs.latest.insert((tp, name), to);
         if let Some(target) = split.commit_target(live, to) {
-            signs.all.add(target);
-            signs.members.entry(member_id.to_owned()).or_default().add(target);
+            signs.add(member_id, target);
         }
+    }
+
+    /// Notes a read of a slice. Returns whether its member asks again for the record that it has committed, which shows that
+    /// it commits the next offset.
+    pub(super) fn reading(
+        &mut self,
+        (group, tp): (&str, TopicPartition),
+        (split, live): (&Divided, &Live),
+        plan: &ReadPlan,
+    ) -> bool {
+        let from = Position {
+            slice: plan.slice,
+            offset: plan.from,
+        };
+        if split.is_repeated(live, plan)
+            && let Some(chain) = split.chain(plan.chain)
+            && let Some(signs) = self.groups.get_mut(group)
+            && signs.latest.get(&(tp, plan.chain)) == Some(&from)
+        {
+            signs.add(chain.member(), CommitTarget::NoRecord);
+            return true;
+        }
+        false
     }
 
     /// Tells the cursors which of the records at their members' positions are processed, and drops what is kept about

@@ -33,6 +33,14 @@ fn the_lag_is_one_and_the_slices_merge() {
     assert_eq!(world.kinds().first(), Some(&"fold"));
 }
 
+#[test]
+fn a_member_that_asks_again_for_the_record_that_it_has_committed_has_not_processed_it() {
+    let (mut world, a) = all_fetched(&[160, 161]);
+    world.read(moved(a, 161), &[(161, 5)], 162);
+    world.live(1);
+    assert_eq!(world.bench.committed("t", 0), 161);
+}
+
 /// Has both members stall and leave, so that their records are suspects. Returns the position of the next one.
 fn succeed(world: &mut World) -> SliceOffset {
     let bench = &mut world.bench;
