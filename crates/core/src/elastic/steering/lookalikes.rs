@@ -54,7 +54,7 @@ pub(super) struct Holder<'a> {
     may_be_at_end: bool,
     /// The request is on a connection of the member.
     pub(super) is_sender: bool,
-    /// The member has had no connection for longer than a reconnect takes.
+    /// See [`Steering::is_taken_for_dead`].
     is_presumed_dead: bool,
 }
 
@@ -134,7 +134,7 @@ impl Steering {
                 .is_some_and(|state| self.readers.is_like(connection, &state.member))
                 && !self.is_other_member(fetch, group.id, id)
                 && (awaits_reassignment
-                    || !clients.is_presumed_dead(group.id, id)
+                    || !self.is_taken_for_dead(clients, fetch, group, id)
                     || self.needs_proof(fetch, group, id))
         };
         let mut holders = Vec::new();
@@ -153,7 +153,7 @@ impl Steering {
             {
                 match group.held_chain(tp, id) {
                     Some((name, chain)) => holders.push(Holder {
-                        is_presumed_dead: clients.is_presumed_dead(group.id, id),
+                        is_presumed_dead: self.is_taken_for_dead(clients, fetch, group, id),
                         ..self.holder(fetch, group, name, chain)
                     }),
                     None => {

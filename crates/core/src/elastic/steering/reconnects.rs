@@ -156,6 +156,28 @@ impl Steering {
                 .is_some_and(|state| self.is_found_time(group.id, &state.member, request.key, request.offset))
     }
 
+    /// Returns whether a member has had no connection for longer than a reconnect takes, so that a Fetch need not wait for it.
+    /// Its process may only have stood still. If it has looked up the end, it would then read the keys of all from there.
+    pub(super) fn is_taken_for_dead(
+        &self,
+        clients: &Clients,
+        fetch: &FetchContext<'_>,
+        group: GroupView<'_>,
+        member_id: &str,
+    ) -> bool {
+        let request = fetch.request;
+        let may_be_at_end = || {
+            let progress = self.progress.get(group.id, request.key, member_id);
+            let member = group.member(member_id).map(|state| &state.member);
+            member.is_some_and(|member| {
+                !member.habits().checks_start
+                    && (progress.is_some_and(|progress| progress.has_listed_end)
+                        || self.is_listed_end(member, request.key, request.offset))
+            })
+        };
+        clients.is_presumed_dead(group.id, member_id) && !may_be_at_end()
+    }
+
     /// Returns whether a Fetch of a log offset is where the owner in a group that has not split the partition may be.
     ///
     /// While one of the `holders` like it has yet to fetch its slice, the Fetch may also be its seek on assignment. Beside

@@ -5,8 +5,8 @@ use anabranch_wire::ErrorCode;
 use super::client_fixture::{Client, Room, range};
 use super::moves::World;
 use super::planning::Uncounted;
-use super::steering::{fetch_at, just_split};
-use crate::group::elastic::Screening;
+use super::steering::{fetch_at, fetcher, just_split};
+use crate::group::elastic::{OffsetLookup, Screening};
 use crate::group::tests::fixture::{Bench, modern};
 use crate::group::{Caller, ConsumerHeartbeat};
 use crate::limits::{
@@ -156,6 +156,24 @@ fn a_fetch_that_waits_for_a_revocation_goes_on_waiting_when_the_member_is_cut_of
         Some(STRAY_FETCH_MS + 1_000 + LOOKALIKE_WAIT_MS_MAX)
     );
     assert_eq!(fetch_at(&mut world.bench, "new", key, 0), Screening::Serve);
+}
+
+#[test]
+fn a_member_that_has_sought_to_the_end_and_stood_still_does_not_get_the_log() {
+    let mut world = just_split();
+    let key = world.key();
+    world.look_up("b", OffsetLookup::End(5_000));
+    world.bench.coordinator.connection_closed(fetcher("b").connection);
+    world.close_connections();
+    let (model, elastic) = world.bench.coordinator.inner_mut().parts_mut();
+    for now_ms in [0, MEMBER_RECONNECT_MS] {
+        elastic.clients.note_absences(model.view("g"), now_ms);
+    }
+    assert!(world.is_presumed_dead("b"));
+    assert_ne!(
+        fetch_at(&mut world.bench, "b again", key, 5_000),
+        Screening::Serve
+    );
 }
 
 #[test]
