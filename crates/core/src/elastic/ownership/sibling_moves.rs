@@ -91,8 +91,33 @@ impl Ownership {
             return true;
         }
         let siblings = self.siblings.of(group.id, tp);
-        siblings.iter().all(|tp| group.sharers(*tp).is_none())
-            || siblings.iter().all(|tp| self.may_take(group, *tp, member_id))
+        !self.awaits_withheld_sibling(group, tp, member_id)
+            && (siblings.iter().all(|tp| group.sharers(*tp).is_none())
+                || siblings.iter().all(|tp| self.may_take(group, *tp, member_id)))
+    }
+
+    /// Returns whether another member has yet to revoke slots in a withheld sibling that this one would get in a partition.
+    fn awaits_withheld_sibling(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+        let held = |tp, id: &str| group.held_chain(tp, id).map(|(_, chain)| chain.slots());
+        let wanted = || {
+            let pending = self.grants.of_member(group.id, tp, member_id);
+            held(tp, member_id).unwrap_or_else(|| {
+                if pending.is_empty() {
+                    SlotSet::all()
+                } else {
+                    pending
+                }
+            })
+        };
+        let siblings = self.siblings.with_withheld(group.id, tp).into_iter();
+        siblings.filter(|tp| self.is_withheld(group.id, *tp)).any(|tp| {
+            let mut others = group
+                .owners(tp)
+                .into_iter()
+                .flatten()
+                .filter(|id| *id != member_id);
+            others.any(|id| held(tp, id).is_none_or(|slots| !slots.is_disjoint(&wanted())))
+        })
     }
 
     /// Consolidates the siblings that disagree.

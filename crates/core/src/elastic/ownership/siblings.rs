@@ -73,12 +73,17 @@ impl Siblings {
 
     /// Returns a partition and its siblings, in the order of topic names. Those that are withheld are left out.
     pub(crate) fn of(&self, group: &str, tp: TopicPartition) -> Vec<TopicPartition> {
-        let mut all = match self.set(group, tp.0) {
-            Some(set) => set.iter().map(|topic| (*topic, tp.1)).collect(),
-            None => vec![tp],
-        };
+        let mut all = self.with_withheld(group, tp);
         all.retain(|tp| !self.withheld(group).contains(tp));
         all
+    }
+
+    /// Returns a partition and its siblings, withheld or not.
+    pub(super) fn with_withheld(&self, group: &str, tp: TopicPartition) -> Vec<TopicPartition> {
+        match self.set(group, tp.0) {
+            Some(set) => set.iter().map(|topic| (*topic, tp.1)).collect(),
+            None => vec![tp],
+        }
     }
 
     pub(crate) fn withheld(&self, group: &str) -> &BTreeSet<TopicPartition> {

@@ -3,9 +3,8 @@
 use super::sibling_fixture::{BOTH, Join};
 use super::steering::fetch_at;
 use crate::elastic::{Handover, Mode};
-use crate::group::Observed;
-use crate::group::Order;
 use crate::group::tests::fixture::{Bench, alive};
+use crate::group::{Observed, Order, Part, PartBrake};
 use crate::limits::SIBLING_TOPICS_MAX;
 
 /// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic.
@@ -371,4 +370,27 @@ fn a_takeover_leaves_the_partitions_where_they_were_assigned_in_kafka() {
     bench.take(effects);
     let topics_of = |member| join.view().member(member).unwrap().target.len();
     assert_eq!(["a", "b", "c"].map(topics_of), [0, 0, 2]);
+}
+
+#[test]
+fn a_partition_waits_until_its_suspended_sibling_is_revoked() {
+    let mut join = Join::with_backlog(&[]);
+    let suspend = |join: &mut Join, topic: &str, is_suspended| {
+        let brake = PartBrake {
+            is_suspended,
+            ..PartBrake::default()
+        };
+        join.bench.brake_part(&Part::Topic(topic.to_owned()), brake);
+    };
+    suspend(&mut join, "t", true);
+    join.beat();
+    let busy = join.members.remove("a").unwrap();
+    suspend(&mut join, "u", true);
+    suspend(&mut join, "t", false);
+    join.join("0", &BOTH);
+    assert!(join.slots("a", "u").is_all());
+    assert!(join.slots("0", "t").is_empty());
+    join.members.insert("a", busy);
+    join.beat();
+    assert!(join.slots("0", "t").is_all());
 }

@@ -9,6 +9,7 @@ use crate::elastic::{Mode, SlotCounts};
 use crate::group::deferral::DeferralPhase;
 use crate::group::model::TopicPartition;
 use crate::group::model::braked_parts::write;
+use crate::group::tests::fixture::Bench;
 use crate::group::{Brakes, CountWanted, Counts, Part, PartBrake, Topics, Withheld};
 use crate::ids::Offset;
 use crate::ordering::{SlotScheme, TrialState};
@@ -31,6 +32,21 @@ pub(super) fn loud() -> Part {
     Part::Key(LOUD.to_vec())
 }
 
+impl Bench {
+    pub(in crate::elastic::tests) fn brake_part(&mut self, part: &Part, brake: PartBrake) {
+        let before = self.coordinator.brakes("g");
+        let mut settings = Values::new();
+        let mut parts = before.parts.clone();
+        parts.insert(part.clone(), brake);
+        write("g", &mut settings, parts).unwrap();
+        self.coordinator.set_brakes("g", Some(&settings));
+        let effects = self
+            .coordinator
+            .brakes_changed(self.now, &self.topics, "g", &before);
+        self.take(effects);
+    }
+}
+
 impl Incident {
     pub(super) fn count<'a>(&self, wanted: impl IntoIterator<Item = &'a CountWanted>) -> Counted {
         let each = wanted.into_iter().map(|one| {
@@ -51,17 +67,7 @@ impl Incident {
     }
 
     pub(super) fn brake(&mut self, part: &Part, brake: PartBrake) {
-        let bench = &mut self.bench;
-        let before = bench.coordinator.brakes("g");
-        let mut settings = Values::new();
-        let mut parts = before.parts.clone();
-        parts.insert(part.clone(), brake);
-        write("g", &mut settings, parts).unwrap();
-        bench.coordinator.set_brakes("g", Some(&settings));
-        let effects = bench
-            .coordinator
-            .brakes_changed(bench.now, &bench.topics, "g", &before);
-        bench.take(effects);
+        self.bench.brake_part(part, brake);
     }
 
     pub(super) fn has_stopped(&self, part: &Part) -> bool {
