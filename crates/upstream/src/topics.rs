@@ -179,11 +179,19 @@ pub async fn reports(
 ) -> BTreeMap<Partition, Result<LeaderReport, Failure>> {
     let at = |timestamp| partitions.iter().map(|one| (one.clone(), timestamp)).collect();
     let (earliest, latest) = (at(EARLIEST), at(LATEST));
-    let (starts, stable, ends) = tokio::join!(
+    let (starts, mut stable, ends) = tokio::join!(
         list_with_epochs(cluster, &earliest, false),
         list_with_epochs(cluster, &latest, true),
         list_with_epochs(cluster, &latest, false),
     );
+    // Records that came between the two lookups would pass for those of an open transaction.
+    let mut unstable = latest;
+    unstable.retain(
+        |at, _| matches!((&stable[at], &ends[at]), (Ok(stable), Ok(end)) if stable.offset < end.offset),
+    );
+    if !unstable.is_empty() {
+        stable.extend(list_with_epochs(cluster, &unstable, true).await);
+    }
     let all = starts
         .into_iter()
         .zip(stable.into_values())
