@@ -1,7 +1,7 @@
 //! Partition EOF is that of the whole partition: a member is shown the end only when no record waits in another slice.
 //!
 //! A record cannot have been delivered in another slice unless some other Fetch has seen it in the log, or a client
-//! has committed beyond it.
+//! has committed beyond it. One that an operator has discarded does not wait.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,14 @@ impl Oracles {
             return Ok(());
         };
         let mut unseen = records.range(from, end);
-        match unseen.find(|(offset, _)| !self.slices.has(got.tp, id, records, *offset)) {
+        let is_discarded = |offset| {
+            let record = records.all().find(|(at, ..)| *at == offset);
+            let value = record.and_then(|(_, id, _)| crate::record::ordering_key(id));
+            value.is_some_and(|value| self.tenants.has_discarded(got.tp, value, offset))
+        };
+        match unseen
+            .find(|(offset, _)| !self.slices.has(got.tp, id, records, *offset) && !is_discarded(*offset))
+        {
             None => Ok(()),
             Some((offset, _)) => {
                 let detail = format!(

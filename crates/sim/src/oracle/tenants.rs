@@ -9,6 +9,7 @@ use anabranch_core::node::Node;
 use super::commits::Key;
 use super::truth::Barrier;
 use super::{Oracles, Verdict, Violation, watch};
+use crate::message::Tp;
 use crate::record;
 
 /// The sentence about deliveries.
@@ -113,6 +114,12 @@ impl Tenants {
     /// Returns whether the operator has asked for that.
     pub(super) fn has_reset(&self, key: &Key, value: &[u8], offset: i64) -> bool {
         self.resets.contains(&(key.clone(), value.to_vec(), offset))
+    }
+
+    /// Returns whether the operator has asked to discard a record of a key, in any group.
+    pub(super) fn has_discarded(&self, tp: Tp, value: &[u8], offset: i64) -> bool {
+        let mut resets = self.resets.iter();
+        resets.any(|(key, of, to)| key.1 == tp && of == value && offset < *to)
     }
 
     /// Notes that a key was reset across these records, of batches that cannot be opened.
