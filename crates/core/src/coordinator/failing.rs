@@ -62,6 +62,7 @@ impl Coordinator {
         }
         let others_fall_behind = self.elastic().trends.is_rising(group)
             && self.with_keys(step, group, |keys, sources| keys.is_late(sources));
+        let is_short_of_time = self.elastic().failing.retriers(group).take_partitions;
         let before = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
                 .failing
@@ -90,7 +91,10 @@ impl Coordinator {
             }
             before
         });
-        self.with_keys(step, group, |keys, sources| keys.note_recovered(sources, &before));
+        // A member of its own for such a key would leave the others with all partitions again.
+        if !is_short_of_time {
+            self.with_keys(step, group, |keys, sources| keys.note_recovered(sources, &before));
+        }
     }
 
     /// Lets the members of a group have all keys.

@@ -108,6 +108,11 @@ impl Coordinator {
         }
         let needs_keepers = self.elastic().trends.needs_keepers(group);
         let retriers = self.elastic().failing.retriers(group);
+        let mut waiting = self.with_keys(step, group, |keys, sources| {
+            keys.waiting_slices(sources, snapshot, &retriers)
+        });
+        let going_back = self.elastic().failing.going_back(group, step.now.mono_ms);
+        waiting.retain(|(id, _)| !going_back.contains(id));
         let goal = self.with_keys(step, group, |keys, sources| {
             keys.goal(sources, snapshot, retriers, needs_keepers)
         });
@@ -116,6 +121,7 @@ impl Coordinator {
         elastic
             .control
             .set_planner_aside(group, &mut elastic.delivery, &split);
+        elastic.delivery.let_slices_wait(step.now.mono_ms, group, waiting);
         let sources = self.sources(step.topics, group, snapshot);
         let exceeds_limit = split.iter().any(|tp| sources.exceeds_limit(*tp));
         if !(exceeds_limit && self.lay_out(step, group, snapshot, &goal, Authority::Limit)) {

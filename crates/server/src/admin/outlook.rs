@@ -32,7 +32,7 @@ pub struct Keepers {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HeldBack {
     /// `position`, `draining`, `failing-record`, `slow-start`, `window`, `slow-record`, `drill`,
-    /// `rate-limit`, `prefetch-limit`, `quota`, `suspension`, `separation`, `replay` or `unknown-key`.
+    /// `rate-limit`, `prefetch-limit`, `quota`, `suspension`, `separation`, `healthy-first`, `replay` or `unknown-key`.
     pub reason: String,
     /// Whether they got no record at all.
     pub withheld: bool,

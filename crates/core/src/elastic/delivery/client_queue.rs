@@ -47,6 +47,9 @@ const REST_FACTOR: f64 = 12.0;
 /// While the rate is a guess, it doubles in each such time by which a commit is late.
 const DOUBLING_MS: f64 = 1_000.0;
 
+/// A member that has lacked time for its slices gets them no faster than expected for so many milliseconds.
+const LACK_MS: u64 = 60_000;
+
 /// No rate is higher, so that it stays a number however often it doubles.
 const RATE_MAX: f64 = 100.0 * HANDED_OUT_RECORDS_MAX as f64;
 
@@ -154,6 +157,8 @@ pub(super) struct ClientQueue {
     falling_from: Option<f64>,
     /// The factor of the next rise.
     growth: f64,
+    /// See [`Self::lacks_time`].
+    lacks_time_until_ms: u64,
 }
 
 /// Returns the most that each of the `demands` gets if they share `total` equally, as far as they need it.
@@ -187,6 +192,7 @@ impl ClientQueue {
             usual_ms: expected.interval_ms.max(COMMIT_INTERVAL_ASSUMED_MS),
             falling_from: None,
             growth: GROWTH_MIN,
+            lacks_time_until_ms: 0,
         }
     }
 
@@ -211,6 +217,13 @@ impl ClientQueue {
         self.falling_from = None;
     }
 
+    /// Notes that the member is late in another partition. Its slices then run dry because they come in clumps, or are
+    /// withheld, which does not show that it is faster.
+    pub(super) fn lacks_time(&mut self, now_ms: u64) {
+        self.interrupted();
+        self.lacks_time_until_ms = now_ms + LACK_MS;
+    }
+
     /// Lengthens or shortens the queue by so many milliseconds of work, for the way in which its client polls.
     pub(super) fn set_extra_ms(&mut self, extra_ms: f64) {
         self.extra_ms = extra_ms;
@@ -226,10 +239,15 @@ impl ClientQueue {
         &mut self,
         now_ms: u64,
         demands: impl Iterator<Item = SliceDemand>,
-        expected: impl FnOnce() -> Expectation,
+        expected: impl Fn() -> Expectation,
     ) {
         self.drain(now_ms);
         self.end_period();
+        if now_ms < self.lacks_time_until_ms {
+            self.rate = self.rate.min(expected().rate);
+            self.ahead_ms = self.ahead_ms.min(expected().ahead_ms());
+            self.rest = 0.0;
+        }
         let was_idle = !self.slices.is_empty() && !self.is_limited();
         for demand in demands {
             let slice = self.slices.entry(demand.tp).or_default();

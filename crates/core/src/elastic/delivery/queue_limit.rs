@@ -3,7 +3,7 @@
 //! librdkafka has one queue for all its partitions, so a new record waits for all that were delivered before it. A
 //! member that holds a quiet partition therefore gets its slices only as fast as it works; `client_queue` has
 //! the rules. Once `control::keepers` has separated its group, it gets none of a backlog. Records of unsplit
-//! partitions are never held back.
+//! partitions are never held back. A slice beside a failing key waits in the same way while its member has no time left.
 //!
 //! In a group that mixes, these members are not limited although they hold a quiet partition:
 //!
@@ -39,6 +39,9 @@ const POLLS_AHEAD: u64 = 6;
 /// A classic Java consumer's new records also wait for its next Fetch, so its queue is shorter by so many milliseconds.
 const UNFETCHED_MS: f64 = QUEUED_AHEAD_MS as f64 / 3.0;
 
+/// Slices wait for at most so many milliseconds after the latest planning round.
+const WAIT_MS: u64 = 10_000;
+
 /// The queues of all members that are limited.
 #[derive(Debug, Default)]
 pub(super) struct ClientQueues {
@@ -68,6 +71,8 @@ pub(in crate::elastic) struct QuietLimits {
     pub(in crate::elastic) mixing: BTreeSet<String>,
     /// The members that read a backlog alone, as on Kafka, because all others are keepers. No limit helps them.
     pub(in crate::elastic) unaided: BTreeSet<String>,
+    /// Until when each of these members gets no records of a partition with a failing key, in monotonic milliseconds.
+    pub(in crate::elastic) waiting: BTreeMap<(String, TopicPartition), u64>,
 }
 
 impl QuietLimits {
@@ -78,17 +83,27 @@ impl QuietLimits {
         held().filter(move |tp| has_several && !self.backlogs.contains(tp))
     }
 
-    /// Returns whether a member gets no records of its slice. One with all keys of the partition reads it as on Kafka.
-    fn withholds(&self, now_ms: u64, group: GroupView<'_>, state: &MemberState, tp: TopicPartition) -> bool {
+    /// Returns why a member gets no records of its slice. One with all keys of the partition reads it as on Kafka.
+    fn withholds(
+        &self,
+        now_ms: u64,
+        group: GroupView<'_>,
+        state: &MemberState,
+        tp: TopicPartition,
+    ) -> Option<Limiter> {
         let member_id = &state.member.member_id;
-        Some(now_ms) < self.separated_until_ms
+        if !self.waiting.is_empty() && self.waiting.get(&(member_id.clone(), tp)) > Some(&now_ms) {
+            return Some(Limiter::HealthyFirst);
+        }
+        let is_separated = Some(now_ms) < self.separated_until_ms
             && self.backlogs.contains(&tp)
             && !self.mixing.contains(member_id)
             && !group.is_returning()
             && self.quiet_of(state).next().is_some()
             && group
                 .held_chain(tp, member_id)
-                .is_some_and(|(_, chain)| !chain.slots().is_all())
+                .is_some_and(|(_, chain)| !chain.slots().is_all());
+        is_separated.then_some(Limiter::Separation)
     }
 }
 
@@ -220,6 +235,20 @@ impl Delivery {
         self.queues.groups.entry(group.to_owned()).or_default().limits = limits;
     }
 
+    /// Gives these members no records of these partitions until the next [`Self::set_quiet_limits`].
+    pub(crate) fn let_slices_wait(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        slices: BTreeSet<(String, TopicPartition)>,
+    ) {
+        let limits = &mut self.queues.groups.entry(group.to_owned()).or_default().limits;
+        limits.waiting = slices
+            .into_iter()
+            .map(|slice| (slice, now_ms + WAIT_MS))
+            .collect();
+    }
+
     /// Returns the members whose slices were withheld for their quiet partitions since the last call.
     pub(in crate::elastic) fn take_withheld(&mut self, group: &str) -> BTreeSet<String> {
         let queues = self.queues.groups.get_mut(group);
@@ -249,17 +278,26 @@ impl Delivery {
         let now_ms = step.now.mono_ms;
         for ((group, member_id), (state, mut requests)) in by_member {
             let limits = self.queues.limits(group);
-            let is_withheld =
-                |tp| limits.is_some_and(|limits| limits.withholds(now_ms, model.view(group), state, tp));
-            let mut is_separating = false;
-            for verdict in requests.extract_if(.., |verdict| is_withheld(verdict.request.key)) {
-                verdict.withhold(fetch.caller, Limiter::Separation);
+            let reason = |tp| limits?.withholds(now_ms, model.view(group), state, tp);
+            let mut withheld_for = None;
+            requests.retain_mut(|verdict| {
+                let Some(limiter) = reason(verdict.request.key) else {
+                    return true;
+                };
+                verdict.withhold(fetch.caller, limiter);
                 verdict.fills_queue = true;
                 verdict.retry_ms = Some(fetch.real_ms.saturating_add(RETRY_MS));
                 self.estimators
                     .report(now_ms, group, member_id, |estimator| estimator.withheld(now_ms));
-                is_separating = true;
+                withheld_for = Some(limiter);
+                false
+            });
+            if withheld_for == Some(Limiter::HealthyFirst)
+                && let Some(queue) = self.queues.get_mut(group, member_id)
+            {
+                queue.lacks_time(now_ms);
             }
+            let is_separating = withheld_for == Some(Limiter::Separation);
             if is_separating || !self.has_queue_limit(model.view(group), state, fetch) {
                 if let Some(queues) = self.queues.groups.get_mut(group) {
                     queues.members.remove(member_id);

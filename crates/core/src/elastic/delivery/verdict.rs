@@ -67,6 +67,8 @@ pub enum Limiter {
     Suspension,
     /// The member reads no slice of a backlog until its quiet partitions, or the slice, have moved.
     Separation,
+    /// The partition has a failing key, and the member is late in one that has none.
+    HealthyFirst,
     /// The member begins a replay, and is to commit its first record.
     Replay,
     /// The slice has reached a record whose key is unknown, and waits for a merge.
@@ -89,6 +91,7 @@ impl Limiter {
             Self::Quota => "quota",
             Self::Suspension => "suspension",
             Self::Separation => "separation",
+            Self::HealthyFirst => "healthy-first",
             Self::Replay => "replay",
             Self::UnknownKey => "unknown-key",
         }
@@ -113,6 +116,7 @@ impl Limiter {
             Self::Quota => "a quota delays the fetches",
             Self::Suspension => "the group is being suspended",
             Self::Separation => "a backlog and quiet partitions have to go to different members first",
+            Self::HealthyFirst => "partitions without a failing key have to catch up first",
             Self::Replay => {
                 "a commit has to show that the offsets from before the reset are no longer in use"
             }

@@ -211,6 +211,7 @@ impl CommitHistory {
         Commits {
             seen: self.seen,
             last_ms: self.latest_ms(),
+            last_records: self.records[1],
             interval_ms: self.interval_ms,
         }
     }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::proof::Proof;
 use crate::elastic::layout::Retriers;
 use crate::elastic::ownership::Subject;
 use crate::group::model::TopicPartition;
@@ -81,8 +82,9 @@ pub(super) struct GroupKeys {
     pub(super) stalled_ms: u64,
     /// Until then only a member without work becomes a retrier.
     pub(super) awaits_idle_until_ms: u64,
-    /// When a key was last set aside, unless a member has shown since that other keys do not fail.
-    pub(super) unproven_since_ms: Option<u64>,
+    /// The size of the group when the latest retrier was chosen.
+    pub(super) members_then: usize,
+    pub(super) proof: Proof,
 }
 
 impl GroupKeys {

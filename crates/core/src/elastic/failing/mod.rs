@@ -10,13 +10,14 @@
 //!
 //! - `search`: which record a member goes back to. `readers` has the searches of each connection, and `fetches` feeds them.
 //! - `keys`: the failing keys of a group, and their turns.
-//! - `round`: when keys are set aside. `retriers` chooses the member that reads them.
+//! - `round`: when keys are set aside. `proof` tells that from an outage, and `retriers` chooses the member that reads them.
 //!
 //! `ownership` gives these keys own slots, and the [layout](super::layout) moves those. Everything here is volatile, and none
 //! of it bears on loss or order.
 
 mod fetches;
 mod keys;
+mod proof;
 mod readers;
 mod retriers;
 mod round;
@@ -93,6 +94,13 @@ impl Failing {
             let mut sources = decision.change.moves.iter().filter_map(|one| one.from.as_ref());
             decision.cause != Cause::Load || !sources.any(|id| members.contains(id))
         });
+    }
+
+    /// Returns the members of a group that go back to a record. They are late for that reason, and need their portions.
+    pub(crate) fn going_back(&self, group: &str, now_ms: u64) -> BTreeSet<&MemberId> {
+        let searches = self.readers.of_group(group);
+        let recent = searches.filter(|(.., search)| search.is_going_back(now_ms));
+        recent.map(|(id, ..)| id).collect()
     }
 
     /// Lists the failing keys of a group for operators, the oldest first.

@@ -1,7 +1,8 @@
 //! The connections that go back, and how much each of their fetches gets.
 //!
 //! An application that fails at a record goes back in all partitions of its poll. So one partition of a connection has a
-//! portion at a time, and the others in which it has gone back wait meanwhile.
+//! portion at a time, and the others in which it has gone back wait meanwhile. That goes on now and then after the records are
+//! found, since a batch listener passes a record that has recovered only in a batch without another that fails.
 //!
 //! The searches follow their member to its next connection, since franz-go closes one whenever it goes back.
 
@@ -16,6 +17,9 @@ use crate::ids::{Offset, TopicId};
 
 /// A partition counts as fetched for so many milliseconds after a Fetch.
 const FETCHING_MS: u64 = 1_000;
+
+/// A member that goes back in several partitions gets each record that was found alone once in so many milliseconds.
+const ALONE_AGAIN_MS: u64 = 30_000;
 
 /// One member within one assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ struct Partition {
     /// `elastic.failing.key.ms`.
     failing_ms: u64,
     fetched_ms: u64,
+    /// When its latest attempt began, or else its search.
+    attempted_ms: u64,
 }
 
 /// The time in which a connection has one portion, or is about to get it.
@@ -98,6 +104,7 @@ impl Readers {
         });
         reader.partitions.entry(tp).or_insert(Partition {
             fetched_ms: search.since_ms,
+            attempted_ms: search.since_ms,
             search,
             failing_ms,
         });
@@ -199,13 +206,23 @@ impl Reader {
             // There is no record to deliver, or another limit holds it back.
             own.search.is_over |= end.is_none();
         }
-        let due = self.partitions.iter().filter(|(_, own)| {
-            own.search.is_due(own.failing_ms, now_ms) && now_ms <= own.fetched_ms + FETCHING_MS
+        let stalled = self
+            .partitions
+            .values()
+            .filter(|own| own.search.is_stalled(now_ms));
+        let has_several = stalled.count() > 1;
+        let due = self.partitions.iter_mut().filter(|(_, own)| {
+            let is_wanted =
+                !own.search.is_over || (has_several && now_ms >= own.attempted_ms + ALONE_AGAIN_MS);
+            is_wanted && own.search.is_due(own.failing_ms, now_ms) && now_ms <= own.fetched_ms + FETCHING_MS
         });
-        let next = due.min_by_key(|(_, own)| (own.search.portions, own.search.since_ms));
-        self.attempt = next.map(|(tp, own)| Attempt {
-            tp: *tp,
-            until_ms: now_ms + own.search.patience_ms(),
+        let next = due.min_by_key(|(_, own)| own.search.rank());
+        self.attempt = next.map(|(tp, own)| {
+            own.attempted_ms = now_ms;
+            Attempt {
+                tp: *tp,
+                until_ms: now_ms + own.search.patience_ms(),
+            }
         });
     }
 

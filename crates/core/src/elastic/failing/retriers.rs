@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::keys::GroupKeys;
 use super::round::RoundSources;
-use crate::elastic::layout::holders;
+use crate::elastic::layout::{Retriers, holders};
 use crate::elastic::{MemberId, MemberView};
 use crate::ids::TopicId;
 use crate::limits::SLOW_SEARCH_MS;
@@ -32,8 +32,12 @@ impl GroupKeys {
             self.awaits_idle_until_ms = self.awaits_idle_until_ms.max(now_ms + SLOW_SEARCH_MS);
         }
         let is_needed = |view: &MemberView| topics.iter().any(|topic| view.may_share(*topic));
-        let retriers = &mut self.retriers.members;
-        retriers.retain(|id| members.get(id).is_some_and(is_needed));
+        // The keys would wait for it to give its other work up.
+        let is_tied =
+            |keys: &Self, id: &MemberId| sources.may_not_revoke(id) && keys.cost(sources, id).0 == Cost::Busy;
+        let mut staying = self.retriers.members.clone();
+        staying.retain(|id| members.get(id).is_some_and(is_needed) && !is_tied(self, id));
+        self.retriers.members = staying;
         for topic in topics {
             let fit = Vec::from_iter(members.iter().filter(|(_, view)| view.may_share(*topic)));
             if fit.iter().all(|(id, _)| self.retriers.members.contains(*id)) {
@@ -47,12 +51,23 @@ impl GroupKeys {
                 let is_allowed = cost <= Cost::Idle || now_ms >= self.awaits_idle_until_ms;
                 let is_present =
                     view.takes() || matches!(cost, Cost::HasOnlyFailingKeys | Cost::RevokesAnyway);
-                (is_allowed && is_present).then_some((cost, slots, id))
+                (is_allowed && is_present && !is_tied(self, id)).then_some((cost, slots, id))
             });
             let cheapest = costs.min().map(|(.., id)| id.clone());
+            if let Some(state) = cheapest.as_ref().and_then(|id| sources.group.member(id)) {
+                let owned = state.current.partitions().into_iter();
+                let whole = owned.filter(|tp| !sources.group.is_split(*tp));
+                self.retriers.former.extend(whole);
+                self.members_then = members.len();
+            }
             self.retriers.members.extend(cheapest);
         }
-        self.retriers.take_partitions &= !self.retriers.members.is_empty();
+        if self.retriers.members.is_empty() {
+            self.retriers = Retriers::default();
+        } else if members.len() > self.members_then {
+            // Kafka would have given some of them to the newcomer.
+            self.retriers.former.clear();
+        }
     }
 
     /// Returns the cost of a member, and the number of its slots.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Failing;
 use super::keys::{Failure, GroupKeys, Key};
+use super::proof::Proof;
 use super::readers::Readers;
 use crate::cursor::Fault;
 use crate::elastic::delivery::Delivery;
@@ -16,10 +17,7 @@ use crate::elastic::{MemberId, Snapshot};
 use crate::group::Topics;
 use crate::group::history::EventKind;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, FAILING_KEYS_MAX, reached};
-
-/// A commit shows that its member has worked since a moment if it comes so many milliseconds later.
-const PROOF_MS: u64 = COMMIT_INTERVAL_ASSUMED_MS + 500;
+use crate::limits::{FAILING_KEYS_MAX, reached};
 
 /// A key in place is forgotten when no member has asked for its record for so many milliseconds.
 const UNFETCHED_MS: u64 = 180_000;
@@ -41,6 +39,13 @@ pub(crate) struct RoundSources<'a> {
 impl RoundSources<'_> {
     pub(super) fn now_ms(self) -> u64 {
         self.snapshot.now.mono_ms
+    }
+
+    /// Returns whether a member has partitions, and has used up its revocations.
+    pub(super) fn may_not_revoke(self, id: &MemberId) -> bool {
+        let state = self.group.member(id);
+        self.snapshot.memory.out_of_budget.contains(id)
+            && state.is_some_and(|it| !it.current.assigned.is_empty())
     }
 
     /// Returns whether the keys of a partition can go to different members.
@@ -174,8 +179,7 @@ impl GroupKeys {
         let group = sources.group;
         let now_ms = sources.now_ms();
         let searches = readers.of_group(group.id);
-        let open = searches.filter(|(_, _, search)| !search.is_over && search.is_going_back(now_ms));
-        let open = BTreeSet::from_iter(open.map(|(id, tp, _)| (id, tp)));
+        let searches = Vec::from_iter(searches.filter(|(.., search)| search.is_going_back(now_ms)));
         self.keys.retain(|value, key| {
             let is_aside = key.is_aside();
             key.failures.retain(|tp, failure| {
@@ -187,10 +191,18 @@ impl GroupKeys {
                     return is_aside || now_ms < failure.fetched_ms + UNFETCHED_MS;
                 }
                 // An application that has given the record up goes back to the key's next one.
+                let holder = sources.holder(value, *tp);
+                let own = Vec::from_iter(searches.iter().filter(|(id, ..)| Some(*id) == holder.as_ref()));
+                // A retrier has no other key there, and with no other stall it goes back for no other partition's sake.
+                if let [(id, of, search)] = own[..]
+                    && (is_aside && of == tp && self.retriers.members.contains(*id))
+                    && let Some(offset) = search.stalled_at(now_ms).filter(|at| *at > failure.offset)
+                {
+                    *failure = Failure::new(offset, now_ms, now_ms);
+                    return true;
+                }
                 let passed_ms = *failure.passed_ms.get_or_insert(now_ms);
-                let goes_back = sources
-                    .holder(value, *tp)
-                    .is_some_and(|id| open.contains(&(&id, *tp)));
+                let goes_back = own.iter().any(|(_, of, search)| of == tp && !search.is_over);
                 is_aside && (now_ms == passed_ms || (goes_back && now_ms < passed_ms + PASSED_MS_MAX))
             });
             let mut suspended = group.brakes().suspended_parts();
@@ -198,7 +210,7 @@ impl GroupKeys {
                 && !suspended.any(|part| part.key().is_some() && part.key() == value.key())
         });
         if self.keys.is_empty() {
-            self.unproven_since_ms = None;
+            self.proof = Proof::default();
         }
     }
 
@@ -218,16 +230,23 @@ impl GroupKeys {
         });
         let at_keys = BTreeSet::from_iter(at_keys);
         let is_explained = |id: &MemberId| at_keys.contains(id) || self.retriers.members.contains(id);
-        let at_work = sources.snapshot.members.iter();
-        let at_work = at_work.filter(|(id, _)| !is_explained(id) && searches.iter().all(|(of, ..)| of != id));
-        let committed_ms = at_work.filter_map(|(_, view)| view.commits.last_ms).max();
-        let has_worked_since = |since_ms: u64| committed_ms >= Some(since_ms + PROOF_MS);
-        let unproven_since_ms = self
-            .unproven_since_ms
-            .filter(|since_ms| !has_worked_since(*since_ms));
+        let settings = self.topics.iter();
+        let failing_ms = settings.filter_map(|topic| sources.topics.failing_key_ms(group.id, *topic));
+        let failing_ms = failing_ms.min().unwrap_or(0);
+        let mut stalls = BTreeMap::<&MemberId, u64>::new();
+        for (id, _, search) in readers.of_group(group.id) {
+            *stalls.entry(id).or_default() += 1;
+            if let Some(at_ms) = search.passed_ms {
+                self.proof.worked(at_ms);
+            }
+        }
+        for (id, view) in &sources.snapshot.members {
+            let stalls = stalls.get(id).copied().unwrap_or(is_explained(id).into());
+            self.proof.committed(view.commits, stalls, failing_ms);
+        }
         let is_only_key = in_place.len() == 1 && searches.iter().all(|(id, ..)| is_explained(id));
         let helps = |key: &Key| {
-            (unproven_since_ms.is_none() && (is_only_key || has_worked_since(key.since_ms)))
+            self.proof.helps(key.since_ms, is_only_key)
                 || sources.ownership.is_planted(Fault::OutageMovesKeys)
         };
         let mut due = Vec::from_iter(in_place.iter().filter(|(value, key)| {
@@ -238,11 +257,10 @@ impl GroupKeys {
         }));
         due.sort_by_key(|(_, key)| key.since_ms);
         let due = Vec::from_iter(due.into_iter().map(|(value, _)| (*value).clone()));
-        self.unproven_since_ms = unproven_since_ms;
         for value in due {
             if self.has_room() {
                 self.begin_turn(&value, now_ms);
-                self.unproven_since_ms = Some(now_ms);
+                self.proof.moved(now_ms);
             }
         }
     }
@@ -290,7 +308,7 @@ impl GroupKeys {
                     None if now_ms >= self.awaits_idle_until_ms || sources.snapshot.paused => continue,
                     None => true,
                     // It would have to revoke for any other key.
-                    Some(id) if sources.snapshot.memory.out_of_budget.contains(id) => {
+                    Some(id) if sources.may_not_revoke(id) => {
                         let present = sources.ownership.keys_aside(sources.group.id, tp);
                         !present.is_some_and(|keys| keys.retried.contains(value))
                     }

@@ -8,13 +8,15 @@
 //! |---|---|---|
 //! | has gone back to one offset for a while | are unknown | one record |
 //! | goes back to the portion's start | are the portion | half of them |
-//! | goes back to its end | are those after it | half of them, or [`FIRST_SUSPECTS`] |
+//! | goes back to its end, or to a later suspect | are those from there on | half of them |
 //! | goes back twice to a record that it has alone | the record is found | none |
 //! | goes back elsewhere | are forgotten | none |
 //!
+//! While the suspects are unknown, they are at most [`FIRST_SUSPECTS`], and among those that it had at its earliest attempt.
 //! A member that does not go back in its usual time gets all records again, so a wrong suspicion costs that time once.
 //! Offsets are as on the wire, and moments are monotonic milliseconds.
 
+use crate::cursor::SliceOffset;
 use crate::ids::Offset;
 
 /// The second portion of a batch listener has so many records: half of a default poll of a Java consumer.
@@ -22,6 +24,9 @@ const FIRST_SUSPECTS: usize = 256;
 
 /// A record is found when the member has gone back to it so often while it had no other.
 const FAILURES_ALONE: u8 = 2;
+
+/// Once is enough if an attempt takes so many milliseconds. Another would cost more than the move for a wrong suspicion.
+const LONG_CYCLE_MS: u64 = 2_500;
 
 /// A search ends without a result after so many portions.
 const PORTIONS_MAX: u32 = 32;
@@ -69,8 +74,12 @@ pub(super) struct Search {
     returned_ms: u64,
     /// The time from a delivery to the next return.
     cycle_ms: u64,
-    /// Whether it has gone back to records that are known to be delivered.
-    is_certain: bool,
+    /// Whether that time has just grown, as with an exponential back-off.
+    is_slowing: bool,
+    /// The end of the records that it had when it first certainly went back.
+    first_end: Option<Offset>,
+    /// When it got the latest portion that it has passed.
+    pub(super) passed_ms: Option<u64>,
     portion: Option<Portion>,
     pub(super) portions: u32,
     /// Ascending; empty while they are unknown.
@@ -90,7 +99,9 @@ impl Search {
             since_ms: now_ms,
             returned_ms: now_ms,
             cycle_ms: 0,
-            is_certain: false,
+            is_slowing: false,
+            first_end: None,
+            passed_ms: None,
             portion: None,
             portions: 0,
             suspects: Vec::new(),
@@ -111,12 +122,18 @@ impl Search {
             |portion: &Portion| at >= portion.end() && at <= portion.next.unwrap_or(at).max(portion.end());
         let mut found = None;
         if at == self.at {
-            self.cycle_ms = now_ms.saturating_sub(self.delivered_ms);
-            self.is_certain = true;
+            let cycle_ms = now_ms.saturating_sub(self.delivered_ms);
+            self.is_slowing = self.is_certain() && cycle_ms > self.cycle_ms * 4 / 3 + FETCH_WAIT_MS / 2;
+            self.cycle_ms = cycle_ms;
+            self.first_end.get_or_insert(self.delivered_to);
             found = portion.and_then(|portion| self.failed_at(portion));
-        } else if portion.as_ref().is_some_and(has_passed) {
+        } else if portion.as_ref().is_some_and(has_passed) || self.suspects.contains(&at) {
             self.suspects.retain(|offset| *offset >= at);
             self.failures_alone = 0;
+            // It may have given a single record up.
+            if portion.is_some_and(|portion| portion.offsets.len() > 1 && at >= portion.end()) {
+                self.passed_ms = Some(self.delivered_ms);
+            }
         } else {
             *self = Self::new(at, now_ms);
         }
@@ -137,7 +154,7 @@ impl Search {
             return None;
         };
         self.failures_alone += 1;
-        (self.failures_alone >= FAILURES_ALONE).then_some(Suspect {
+        (self.failures_alone >= FAILURES_ALONE || self.cycle_ms >= LONG_CYCLE_MS).then_some(Suspect {
             offset,
             key: portion.first_key,
         })
@@ -168,16 +185,34 @@ impl Search {
         self.delivered_to == self.at
     }
 
-    /// Returns whether it is to get a portion, in a group whose keys fail after so many milliseconds.
+    /// Returns whether it has gone back to records that are known to be delivered.
+    fn is_certain(&self) -> bool {
+        self.first_end.is_some()
+    }
+
+    /// Returns whether it may get a portion now, in a group whose keys fail after so many milliseconds.
     pub(super) fn is_due(&self, failing_ms: u64, now_ms: u64) -> bool {
-        self.is_certain && !self.is_over && self.is_at_return() && now_ms >= self.since_ms + failing_ms / 2
+        self.is_certain() && self.is_at_return() && now_ms >= self.since_ms + failing_ms / 2
+    }
+
+    /// Returns its place among the searches of one member, the least first. One with suspects is finished before the others
+    /// go on, since the member may go back in those only for its sake.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        (
+            self.is_over,
+            self.suspects.is_empty(),
+            self.portions,
+            self.since_ms,
+        )
     }
 
     /// Returns the number of records in its next portion.
     pub(super) fn portion_len(&self) -> usize {
-        match (self.suspects.len(), self.portions) {
-            (0, 0) => 1,
-            (0, _) => FIRST_SUSPECTS,
+        let offsets_left = self.first_end.and_then(|end| usize::try_from(end - self.at).ok());
+        match (self.suspects.len(), offsets_left) {
+            _ if self.is_over || self.portions == 0 => 1,
+            (0, None | Some(0)) => FIRST_SUSPECTS,
+            (0, Some(offsets)) => offsets.div_ceil(2).min(FIRST_SUSPECTS),
             (suspects, _) => suspects.div_ceil(2),
         }
     }
@@ -189,7 +224,8 @@ impl Search {
 
     /// Returns within how many milliseconds after a delivery the member would go back again.
     pub(super) fn patience_ms(&self) -> u64 {
-        (self.cycle_ms * 3 / 2 + FETCH_WAIT_MS).clamp(2 * FETCH_WAIT_MS, PATIENCE_MS_MAX)
+        let halves = if self.is_slowing { 5 } else { 3 };
+        (self.cycle_ms * halves / 2 + FETCH_WAIT_MS).clamp(2 * FETCH_WAIT_MS, PATIENCE_MS_MAX)
     }
 
     /// Returns whether the member has gone back so lately that it may still be failing.
@@ -199,7 +235,13 @@ impl Search {
 
     /// Returns whether it has certainly gone back, and may still be failing.
     pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
-        self.is_certain && self.is_going_back(now_ms)
+        self.is_certain() && self.is_going_back(now_ms)
+    }
+
+    /// Returns the log offset to which it goes back, if it [is stalled](Self::is_stalled).
+    pub(super) fn stalled_at(&self, now_ms: u64) -> Option<Offset> {
+        let at = SliceOffset::from_wire(self.at).filter(|_| self.is_stalled(now_ms));
+        at.map(SliceOffset::offset)
     }
 
     /// Returns whether the member has stopped going back: it has `committed` the record, or has let more time pass than an

@@ -123,6 +123,8 @@ pub struct Commits {
     pub seen: u64,
     /// When the newest of them came.
     pub last_ms: Option<u64>,
+    /// The records that it covered.
+    pub last_records: u64,
     /// The usual time between two of them, in milliseconds.
     pub interval_ms: Option<u64>,
 }

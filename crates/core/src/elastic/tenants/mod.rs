@@ -13,13 +13,14 @@
 //!
 //! The keys that [fail](super::failing) have a member of their own in the same layout, and are later ones when they have recovered.
 //!
-//! Everything here is volatile. `partition` has the slots of each side, `loud` finds loud slots, and `log_ends` tells the age of
-//! an offset. The steps of a round are in `coordinator::tenants`.
+//! Everything here is volatile. `partition` has the slots of each side, `loud` finds loud slots, `priority` puts healthy partitions
+//! before those with a failing key, and `log_ends` tells the age of an offset. The steps of a round are in `coordinator::tenants`.
 
 mod catch_up;
 mod log_ends;
 mod loud;
 mod partition;
+mod priority;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -193,6 +194,8 @@ impl Tenants {
                 if !own.may_split {
                     own.sides = KeySides::default();
                 }
+                own.has_failed = sources.ownership.keys_aside(group.id, tp).is_some()
+                    || (own.has_failed && own.is_late(sources, tp));
                 state.partitions.insert(tp, own);
             }
         }

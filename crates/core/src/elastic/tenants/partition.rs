@@ -2,6 +2,7 @@
 
 use super::KeySources;
 use super::log_ends::LogEnds;
+use super::priority::HEALTHY_WAIT_MS;
 use crate::cursor::{ChainState, Pieces};
 use crate::elastic::layout::KeySides;
 use crate::elastic::ownership::slots_of;
@@ -26,6 +27,8 @@ pub(super) struct PartitionKeys {
     pub(super) sides: KeySides,
     /// Whether its slots may go to different members.
     pub(super) may_split: bool,
+    /// Whether a key fails in it, or the keepers' slots have not caught up since one did.
+    pub(super) has_failed: bool,
 }
 
 impl KeySources<'_> {
@@ -58,7 +61,7 @@ impl KeySources<'_> {
 
     /// Returns the slots that have more than one record left below an offset. A member that commits the offset of its
     /// last record always has one.
-    fn slots_behind(self, tp: TopicPartition, below: Offset) -> SlotSet {
+    pub(super) fn slots_behind(self, tp: TopicPartition, below: Offset) -> SlotSet {
         let resume = self.resume(tp);
         let lagging = resume.iter().filter(|(from, _)| from + 1 < below);
         let mut slots = lagging.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots));
@@ -73,7 +76,7 @@ impl KeySources<'_> {
     }
 
     /// Returns how long a record may wait before its slot counts as behind, in milliseconds.
-    fn wait_ms(self, tp: TopicPartition) -> u64 {
+    pub(super) fn wait_ms(self, tp: TopicPartition) -> u64 {
         let wait_ms = self.topics.quiet_wait_ms(self.group.id, tp.0);
         wait_ms.max(COMMIT_INTERVAL_ASSUMED_MS)
     }
@@ -90,8 +93,11 @@ impl PartitionKeys {
     /// Notes the brakes, and which later slots have caught up.
     pub(super) fn review(&mut self, sources: KeySources<'_>, tp: TopicPartition) {
         let wait_ms = sources.wait_ms(tp);
-        self.ends
-            .observe(sources.now_ms, sources.topics.log_end(tp.0, tp.1), wait_ms);
+        self.ends.observe(
+            sources.now_ms,
+            sources.topics.log_end(tp.0, tp.1),
+            wait_ms + HEALTHY_WAIT_MS,
+        );
         let brakes = sources.group.brakes();
         let sides = &mut self.sides;
         if !sides.behind.is_empty() {

@@ -115,6 +115,7 @@ impl Keepers {
                 separated_until_ms: is_separated.then_some(snapshot.now.mono_ms.saturating_add(valid_ms)),
                 mixing,
                 unaided: self.unaided(round),
+                ..QuietLimits::default()
             },
             long_queues,
             mixes_against_setting: self.mixing.first_against_setting(against_setting),

@@ -60,6 +60,7 @@ impl Group {
                 commits: Commits {
                     seen: 10,
                     last_ms: Some(1_000_000),
+                    last_records: 1,
                     interval_ms: Some(1_000),
                 },
                 uncommitted_ms: None,

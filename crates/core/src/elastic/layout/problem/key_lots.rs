@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::lots::Lot;
 use super::{Partition, Pool, Problem, Readiness, Roles};
 use crate::elastic::MemberId;
+use crate::group::model::TopicPartition;
 use crate::slots::SlotSet;
 
 /// The slots of one partition that are not for the keepers. The sets are disjoint, except as noted.
@@ -46,6 +47,8 @@ pub(crate) struct Retriers {
     pub(crate) members: BTreeSet<MemberId>,
     /// Whether they also read partitions without a failing key, because the others have fallen behind.
     pub(crate) take_partitions: bool,
+    /// The partitions that they had before, and would have on Kafka. They take those first.
+    pub(crate) former: BTreeSet<TopicPartition>,
 }
 
 /// The subscribers of a topic by their role.
@@ -55,6 +58,8 @@ pub(super) struct Members<'a> {
     pub(super) retriers: Vec<&'a MemberId>,
     /// See [`Retriers::take_partitions`].
     pub(super) retriers_take_partitions: bool,
+    /// Whether the partition is one of [`Retriers::former`].
+    pub(super) was_retriers: bool,
     /// Whether a member has yet to change its role.
     pub(super) is_vacant: bool,
     /// How many of the others read only limited keys; 0 if they are not told apart.
@@ -154,6 +159,9 @@ pub(super) fn lots<'a>(
     }
     if sides.failing.is_empty() {
         if members.retriers_take_partitions && sides.held.is_empty() {
+            if members.was_retriers && !members.retriers.is_empty() {
+                members.keepers.clear();
+            }
             members.keepers.append(&mut members.retriers);
         }
         return open_lots(partition, partition.width, sides, members, first_width, lot);
@@ -162,7 +170,12 @@ pub(super) fn lots<'a>(
         may_even: false,
         ..lot(sides.failing.clone(), std::mem::take(&mut members.retriers), 1)
     };
+    let is_short_of_time = members.retriers_take_partitions;
     let mut lots = open_lots(partition, partition.width - 1, sides, members, first_width, lot);
+    // These slots get only the time that is left, so no other partition has to go to a retrier for their sake.
+    for lot in &mut lots {
+        lot.is_counted &= !is_short_of_time;
+    }
     lots.push(of_retrier);
     lots
 }

@@ -112,6 +112,7 @@ impl World {
             commits: Commits {
                 seen: 10,
                 last_ms: Some(self.snapshot.now.mono_ms),
+                last_records: 1,
                 interval_ms: Some(1000),
             },
             uncommitted_ms: None,

@@ -193,6 +193,42 @@ fn two_busy_members_get_more_done_than_without_the_setting() {
 }
 
 #[test]
+fn a_healthy_partition_of_a_busy_member_does_not_wait_for_the_other_keys() {
+    let mut group = Retrying::new(2, &MEMBERS[..2], false);
+    group.capacity = 7;
+    let since_ms = group.now_ms();
+    group.fail(0, 3);
+    let before = group.done();
+    group.run(240);
+    assert!(group.longest_wait_ms(since_ms, |key| key.starts_with("key-1-")) <= 6_000);
+    // The healthy partition has got 2,400 records, and the member had time for more.
+    assert!(group.done() - before > 2_800);
+}
+
+#[test]
+fn a_batch_listener_passes_a_key_that_has_recovered_beside_one_of_another_partition() {
+    let mut group = Retrying::new(2, &MEMBERS[..3], false);
+    group.has_batches = true;
+    group.fail(0, 3);
+    let passing = group.fail(1, 3);
+    group.run(60);
+    assert_eq!(group.listed().len(), 2);
+    group.failing.remove(&passing);
+    group.run(120);
+    assert!(group.has_caught_up(&passing));
+}
+
+#[test]
+fn keys_that_begin_to_fail_together_step_aside_one_after_the_other() {
+    let mut group = Retrying::new(1, &MEMBERS[..2], false);
+    for ahead in [3, 20, 40] {
+        group.fail(0, ahead);
+    }
+    group.run(30);
+    assert!(group.wait_of_others_ms() <= 5_000);
+}
+
+#[test]
 fn a_neighbour_in_the_slot_does_not_wait() {
     let mut group = Retrying::new(1, &MEMBERS[..3], false);
     let key = group.fail(0, 3);

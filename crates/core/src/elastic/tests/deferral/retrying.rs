@@ -206,7 +206,8 @@ impl Retrying {
             .coordinator
             .fetch_verdicts(bench.now, &bench.topics, attempt);
         bench.take(effects);
-        let most = self.capacity.div_ceil(requests.len().max(1));
+        let withheld = verdicts.iter().filter(|verdict| verdict.room() == 0).count();
+        let most = self.capacity.div_ceil((requests.len() - withheld).max(1));
         let mut polled = Vec::new();
         for (index, request) in requests {
             let verdict = verdicts.iter().find(|verdict| verdict.index == index).cloned();
