@@ -4,7 +4,7 @@ use super::Coordinator;
 use super::pauses::Initiator;
 use crate::elastic::Snapshot;
 use crate::elastic::control::Policy;
-use crate::elastic::failing::{Delivered, FailingKey, FetchSources, RoundSources};
+use crate::elastic::failing::{Delivered, FailingKey, RoundSources};
 use crate::elastic::gate::Authority;
 use crate::elastic::ownership::KeysAside;
 use crate::group::history::EventKind;
@@ -43,15 +43,8 @@ impl Coordinator {
         sent: &Delivered<'_>,
     ) {
         let (model, elastic) = self.inner.parts_mut();
-        let sources = FetchSources {
-            model,
-            topics,
-            clients: &elastic.clients,
-            ownership: &elastic.ownership,
-            steering: &elastic.steering,
-            now_ms: now.mono_ms,
-        };
-        elastic.failing.delivered(sources, caller.connection, sent);
+        let (failing, sources) = elastic.failing_with_sources(model, topics, now.mono_ms);
+        failing.delivered(sources, caller.connection, sent);
     }
 
     /// Decides which keys of a group are aside. Those that have recovered catch up as a key does after a brake.

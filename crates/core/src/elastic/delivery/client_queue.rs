@@ -48,7 +48,7 @@ const REST_FACTOR: f64 = 12.0;
 const DOUBLING_MS: f64 = 1_000.0;
 
 /// A member that has lacked time for its slices gets them no faster than expected for so many milliseconds.
-const LACK_MS: u64 = 60_000;
+pub(super) const LACK_MS: u64 = 60_000;
 
 /// No rate is higher, so that it stays a number however often it doubles.
 const RATE_MAX: f64 = 100.0 * HANDED_OUT_RECORDS_MAX as f64;

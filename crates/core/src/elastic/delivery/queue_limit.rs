@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::slot::SLOTS;
 
-use super::client_queue::{ClientQueue, Expectation, SliceDemand};
+use super::client_queue::{ClientQueue, Expectation, LACK_MS, SliceDemand};
 use super::{Delivery, FetchAttempt, FetchVerdict, Limiter, SliceFetch};
 use crate::cursor::SliceOffset;
 use crate::elastic::Snapshot;
@@ -56,6 +56,8 @@ struct GroupQueues {
     limits: QuietLimits,
     /// The members that have got no records of a slice since then, because the group is separated.
     withheld: BTreeSet<String>,
+    /// When slices last had to wait for healthy partitions, in monotonic milliseconds.
+    waited_ms: Option<u64>,
 }
 
 /// What the latest planning round has found of a group's backlogs and keepers.
@@ -242,7 +244,13 @@ impl Delivery {
         group: &str,
         slices: BTreeSet<(String, TopicPartition)>,
     ) {
-        let limits = &mut self.queues.groups.entry(group.to_owned()).or_default().limits;
+        let queues = self.queues.groups.entry(group.to_owned()).or_default();
+        if !slices.is_empty() {
+            queues.waited_ms = Some(now_ms);
+        }
+        let limits = &mut queues.limits;
+        // A Java consumer would otherwise get a long backlog of the slice as soon as it has caught up.
+        limits.has_quiet_arrivals |= queues.waited_ms.is_some_and(|ms| now_ms < ms + LACK_MS);
         limits.waiting = slices
             .into_iter()
             .map(|slice| (slice, now_ms + WAIT_MS))

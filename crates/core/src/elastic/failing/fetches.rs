@@ -6,6 +6,7 @@ use super::readers::Assignee;
 use super::search::Search;
 use super::{Failing, Failure};
 use crate::cursor::{Record, SliceOffset};
+use crate::elastic::Elastic;
 use crate::elastic::clients::Clients;
 use crate::elastic::delivery::{FetchAttempt, FetchVerdict, Limiter, SliceFetch};
 use crate::elastic::ownership::{Ownership, Subject};
@@ -22,13 +23,33 @@ const RETRY_MS: u64 = 100;
 /// Everything that is read for one Fetch.
 #[derive(Clone, Copy)]
 pub(crate) struct FetchSources<'a> {
-    pub(crate) model: &'a Model,
-    pub(crate) topics: &'a dyn Topics,
-    pub(crate) clients: &'a Clients,
-    pub(crate) ownership: &'a Ownership,
-    pub(crate) steering: &'a Steering,
+    model: &'a Model,
+    topics: &'a dyn Topics,
+    clients: &'a Clients,
+    ownership: &'a Ownership,
+    steering: &'a Steering,
     /// The moment, in monotonic milliseconds.
-    pub(crate) now_ms: u64,
+    now_ms: u64,
+}
+
+impl Elastic {
+    /// Returns the failing keys, and what they read for a Fetch.
+    pub(crate) fn failing_with_sources<'a>(
+        &'a mut self,
+        model: &'a Model,
+        topics: &'a dyn Topics,
+        now_ms: u64,
+    ) -> (&'a mut Failing, FetchSources<'a>) {
+        let sources = FetchSources {
+            model,
+            topics,
+            clients: &self.clients,
+            ownership: &self.ownership,
+            steering: &self.steering,
+            now_ms,
+        };
+        (&mut self.failing, sources)
+    }
 }
 
 /// The records of one partition in a response whose verdict is counted.

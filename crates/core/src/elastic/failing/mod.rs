@@ -26,7 +26,6 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use fetches::Delivered;
-pub(crate) use fetches::FetchSources;
 pub(crate) use round::RoundSources;
 
 use super::control::is_watched;

@@ -130,6 +130,7 @@ impl Search {
         } else if portion.as_ref().is_some_and(has_passed) || self.suspects.contains(&at) {
             self.suspects.retain(|offset| *offset >= at);
             self.failures_alone = 0;
+            self.is_over = false;
             // It may have given a single record up.
             if portion.is_some_and(|portion| portion.offsets.len() > 1 && at >= portion.end()) {
                 self.passed_ms = Some(self.delivered_ms);

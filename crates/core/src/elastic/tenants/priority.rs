@@ -15,7 +15,7 @@ pub(super) const HEALTHY_WAIT_MS: u64 = 3_000;
 
 impl PartitionKeys {
     /// Iterates over the members that were late here at their latest commit. Only a commit shows a wait, since any record is
-    /// uncommitted for a while. One that has paused, or has not committed for long, does not need its time.
+    /// uncommitted for a while. One that has not committed for long does not need its time.
     fn late_members(
         &self,
         sources: KeySources<'_>,
@@ -29,7 +29,7 @@ impl PartitionKeys {
             recent_ms.is_some_and(|at_ms| {
                 let old_below = self.ends.at(at_ms.saturating_sub(HEALTHY_WAIT_MS));
                 let first = slots.intersection(&self.sides.first());
-                !snapshot.may_have_paused_any(id) && !first.is_disjoint(&sources.slots_behind(tp, old_below))
+                !first.is_disjoint(&sources.slots_behind(tp, old_below))
             })
         });
         holders.into_keys()
