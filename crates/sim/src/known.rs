@@ -8,7 +8,7 @@ use std::io::Write;
 use crate::Run;
 use crate::client::member;
 use crate::oracle::commits::{FORWARD, retention};
-use crate::oracle::{Violation, delivery, enabling, idle, scripts, slices, starts, steering, topics};
+use crate::oracle::{Violation, delivery, enabling, idle, scripts, slices, starts, steering, tenants};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -35,8 +35,8 @@ const FAILING: &[Failure] = &[
     embedded(162_000_837, delivery::DRAINED),
     embedded(162_001_651, FORWARD),
     embedded(163_001_647, idle::SENTENCE),
-    at_nodes(149_000_836, topics::SENTENCE),
-    at_nodes(149_001_494, topics::SENTENCE),
+    embedded(2_000_174_000_247, tenants::APART),
+    at_nodes(2_000_188_000_129, scripts::READER),
     Failure {
         backend: Backend::Upstream(Layout::Fixed),
         seed: 15,

@@ -15,15 +15,22 @@ const ONCE_HARMED: [&str; 9] = [
     "58000557",
 ];
 
+/// Twins with failing keys in which a healthy partition has waited, a key has stayed, or a commit has passed its record.
+const ONCE_STALLED: [&str; 8] = ["18", "40", "72", "79", "84", "92", "112", "128"];
+
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
-const ONCE_FAILED: [&str; 5] = [
+const ONCE_FAILED: [&str; 9] = [
     "1000000001091",
     "121100377",
     "123100324",
     "120314798",
     "132505215",
+    "176000023",
+    "2000174000644",
+    "2000182000254",
+    "2000182000498",
 ];
-const ONCE_FAILED_UPSTREAM: [&str; 11] = [
+const ONCE_FAILED_UPSTREAM: [&str; 12] = [
     "121200019",
     "120403929",
     "129300403",
@@ -35,6 +42,7 @@ const ONCE_FAILED_UPSTREAM: [&str; 11] = [
     "130309899",
     "131303409",
     "2000131200513",
+    "2000175000001",
 ];
 
 /// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.
@@ -61,12 +69,13 @@ pub(super) fn sample() -> Result<()> {
     for (flags, seeds) in SAMPLE {
         simulate(&[flags, &["--seeds", seeds]].concat())?;
     }
-    let singles: [(&[&str], &[&str]); 5] = [
+    let singles: [(&[&str], &[&str]); 6] = [
         (&["--skip-ceilings"], &ONCE_FAILED),
         (&["--skip-ceilings", "--upstream"], &ONCE_FAILED_UPSTREAM),
         (&["--placement"], &LATE_HINDRANCES),
         (&["--twins", "--basic", "--no-harm"], &ONCE_HARMED),
         (&["--twins", "--no-harm"], &ONCE_DELAYED),
+        (&["--twins", "--failing"], &ONCE_STALLED),
     ];
     for (flags, seeds) in singles {
         for seed in seeds {
