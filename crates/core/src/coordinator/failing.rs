@@ -43,8 +43,9 @@ impl Coordinator {
         sent: &Delivered<'_>,
     ) {
         let (model, elastic) = self.inner.parts_mut();
-        let (failing, sources) = elastic.failing_with_sources(model, topics, now.mono_ms);
-        failing.delivered(sources, caller.connection, sent);
+        elastic
+            .failing
+            .delivered(model, topics, caller.connection, sent, now.mono_ms);
     }
 
     /// Decides which keys of a group are aside. Those that have recovered catch up as a key does after a brake.

@@ -7,6 +7,7 @@ use std::ops::Range;
 use super::Coordinator;
 use crate::cursor::{Record, SliceId, SliceOffset};
 use crate::elastic::delivery::may_be_paced;
+use crate::elastic::failing::FetchSources;
 use crate::group::elastic::{
     FetchAttempt, FetchLimit, FetchVerdict, Limiter, Screening, SearchLimit, SliceFetch,
 };
@@ -72,8 +73,15 @@ impl Coordinator {
             self.locate(verdict);
         }
         let (model, elastic) = self.inner.parts_mut();
-        let (failing, sources) = elastic.failing_with_sources(model, topics, now.mono_ms);
-        failing.limit(sources, fetch, &mut verdicts);
+        let sources = FetchSources {
+            model,
+            topics,
+            clients: &elastic.clients,
+            ownership: &elastic.ownership,
+            steering: &elastic.steering,
+            now_ms: now.mono_ms,
+        };
+        elastic.failing.limit(sources, fetch, &mut verdicts);
         let traffic = &elastic.control.traffic;
         elastic.delivery.limit_queues(
             (model, &elastic.ownership),

@@ -6,7 +6,6 @@ use super::readers::Assignee;
 use super::search::Search;
 use super::{Failing, Failure};
 use crate::cursor::{Record, SliceOffset};
-use crate::elastic::Elastic;
 use crate::elastic::clients::Clients;
 use crate::elastic::delivery::{FetchAttempt, FetchVerdict, Limiter, SliceFetch};
 use crate::elastic::ownership::{Ownership, Subject};
@@ -23,33 +22,13 @@ const RETRY_MS: u64 = 100;
 /// Everything that is read for one Fetch.
 #[derive(Clone, Copy)]
 pub(crate) struct FetchSources<'a> {
-    model: &'a Model,
-    topics: &'a dyn Topics,
-    clients: &'a Clients,
-    ownership: &'a Ownership,
-    steering: &'a Steering,
+    pub(crate) model: &'a Model,
+    pub(crate) topics: &'a dyn Topics,
+    pub(crate) clients: &'a Clients,
+    pub(crate) ownership: &'a Ownership,
+    pub(crate) steering: &'a Steering,
     /// The moment, in monotonic milliseconds.
-    now_ms: u64,
-}
-
-impl Elastic {
-    /// Returns the failing keys, and what they read for a Fetch.
-    pub(crate) fn failing_with_sources<'a>(
-        &'a mut self,
-        model: &'a Model,
-        topics: &'a dyn Topics,
-        now_ms: u64,
-    ) -> (&'a mut Failing, FetchSources<'a>) {
-        let sources = FetchSources {
-            model,
-            topics,
-            clients: &self.clients,
-            ownership: &self.ownership,
-            steering: &self.steering,
-            now_ms,
-        };
-        (&mut self.failing, sources)
-    }
+    pub(crate) now_ms: u64,
 }
 
 /// The records of one partition in a response whose verdict is counted.
@@ -238,19 +217,18 @@ impl Failing {
     /// Notes a response whose records are known.
     pub(crate) fn delivered(
         &mut self,
-        sources: FetchSources<'_>,
+        model: &Model,
+        topics: &dyn Topics,
         connection: Connection,
         sent: &Delivered<'_>,
+        now_ms: u64,
     ) {
         let tp = sent.key;
-        let of_slice = sent
-            .first
-            .slice()
-            .and_then(|id| sources.model.group_of_slice(tp, id));
+        let of_slice = sent.first.slice().and_then(|id| model.group_of_slice(tp, id));
         if let (Some(group), Some(first)) = (of_slice, sent.records.first())
             && let Some(keys) = self.groups.get_mut(group.id)
         {
-            let value = || sent.key_in(group, sources.topics);
+            let value = || sent.key_in(group, topics);
             keys.name(&Subject::Slot(tp, first.slot), first.offset, value);
         }
         let Some(last) = sent.offsets().last() else { return };
@@ -258,13 +236,13 @@ impl Failing {
             return;
         };
         let is_portion = reader.awaits_portion(tp);
-        reader.delivered(tp, sent.first.to_wire(), last + 1, sources.now_ms);
+        reader.delivered(tp, sent.first.to_wire(), last + 1, now_ms);
         if is_portion {
-            let group = sources.model.view(&reader.assignee.group);
+            let group = model.view(&reader.assignee.group);
             let key = (sent.records.len() == 1)
-                .then(|| sent.key_in(group, sources.topics))
+                .then(|| sent.key_in(group, topics))
                 .flatten();
-            reader.got_portion(sent.offsets().collect(), key, sources.now_ms);
+            reader.got_portion(sent.offsets().collect(), key, now_ms);
         }
     }
 

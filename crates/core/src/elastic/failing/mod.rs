@@ -26,6 +26,7 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use fetches::Delivered;
+pub(crate) use fetches::FetchSources;
 pub(crate) use round::RoundSources;
 
 use super::control::is_watched;
