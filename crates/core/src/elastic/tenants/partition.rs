@@ -96,7 +96,7 @@ impl PartitionKeys {
         self.ends.observe(
             sources.now_ms,
             sources.topics.log_end(tp.0, tp.1),
-            wait_ms + HEALTHY_WAIT_MS,
+            wait_ms.saturating_add(HEALTHY_WAIT_MS),
         );
         let brakes = sources.group.brakes();
         let sides = &mut self.sides;

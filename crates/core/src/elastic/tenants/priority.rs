@@ -25,7 +25,8 @@ impl PartitionKeys {
         let mut holders = holders(sources.group, sources.ownership, tp);
         holders.retain(|id, slots| {
             let committed_ms = snapshot.members.get(id).and_then(|view| view.commits.last_ms);
-            let recent_ms = committed_ms.filter(|at_ms| sources.now_ms < at_ms + sources.wait_ms(tp));
+            let recent_ms =
+                committed_ms.filter(|at_ms| sources.now_ms < at_ms.saturating_add(sources.wait_ms(tp)));
             recent_ms.is_some_and(|at_ms| {
                 let old_below = self.ends.at(at_ms.saturating_sub(HEALTHY_WAIT_MS));
                 let first = slots.intersection(&self.sides.first());
