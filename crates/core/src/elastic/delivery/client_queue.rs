@@ -244,8 +244,9 @@ impl ClientQueue {
         self.drain(now_ms);
         self.end_period();
         if now_ms < self.lacks_time_until_ms {
-            self.rate = self.rate.min(expected().rate);
-            self.ahead_ms = self.ahead_ms.min(expected().ahead_ms());
+            let expected = expected();
+            self.rate = self.rate.min(expected.rate);
+            self.ahead_ms = self.ahead_ms.min(expected.ahead_ms());
             self.rest = 0.0;
         }
         let was_idle = !self.slices.is_empty() && !self.is_limited();

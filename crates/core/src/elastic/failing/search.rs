@@ -9,7 +9,7 @@
 //! | has gone back to one offset for a while | are unknown | one record |
 //! | goes back to the portion's start | are the portion | half of them |
 //! | goes back to its end, or to a later suspect | are those from there on | half of them |
-//! | goes back twice to a record that it has alone | the record is found | none |
+//! | goes back twice to a record that it has alone, or once after a long back-off | the record is found | none |
 //! | goes back elsewhere | are forgotten | none |
 //!
 //! While the suspects are unknown, they are at most [`FIRST_SUSPECTS`], and among those that it had at its earliest attempt.

@@ -59,7 +59,7 @@ pub(super) struct Members<'a> {
     /// See [`Retriers::take_partitions`].
     pub(super) retriers_take_partitions: bool,
     /// Whether the partition is one of [`Retriers::former`].
-    pub(super) was_retriers: bool,
+    pub(super) was_with_retrier: bool,
     /// Whether a member has yet to change its role.
     pub(super) is_vacant: bool,
     /// How many of the others read only limited keys; 0 if they are not told apart.
@@ -159,7 +159,7 @@ pub(super) fn lots<'a>(
     }
     if sides.failing.is_empty() {
         if members.retriers_take_partitions && sides.held.is_empty() {
-            if members.was_retriers && !members.retriers.is_empty() {
+            if members.was_with_retrier && !members.retriers.is_empty() {
                 members.keepers.clear();
             }
             members.keepers.append(&mut members.retriers);

@@ -184,7 +184,7 @@ impl Problem<'_> {
             let members = key_lots::Members {
                 retriers,
                 retriers_take_partitions: self.retriers.take_partitions,
-                was_retriers: self.retriers.former.contains(&tp),
+                was_with_retrier: self.retriers.former.contains(&tp),
                 for_limited: self.readers_of_limited(others.len()),
                 keepers,
                 others,
