@@ -75,6 +75,15 @@ mod tests {
     }
 
     #[test]
+    fn a_key_that_a_move_has_uncovered_needs_only_a_commit_since_that_move() {
+        let mut proof = Proof::default();
+        proof.moved(20_000);
+        assert!(!proof.helps(23_000, false));
+        proof.committed(commit(23_000, 5), 1, 8_000);
+        assert!(proof.helps(23_000, false));
+    }
+
+    #[test]
     fn an_outage_long_after_a_move_moves_nothing() {
         let mut proof = Proof::default();
         proof.moved(20_000);

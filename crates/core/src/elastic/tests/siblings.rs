@@ -386,8 +386,9 @@ fn a_partition_waits_until_its_suspended_sibling_is_revoked() {
     join.beat();
     let busy = join.members.remove("a").unwrap();
     suspend(&mut join, "u", true);
-    suspend(&mut join, "t", false);
     join.join("0", &BOTH);
+    suspend(&mut join, "t", false);
+    join.beat();
     assert!(join.slots("a", "u").is_all());
     assert!(join.slots("0", "t").is_empty());
     join.members.insert("a", busy);
