@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Problem, Reader, Readiness};
+use super::{Pool, Problem, Reader, Readiness, may_yield};
 use crate::elastic::MemberId;
 use crate::ids::TopicId;
 
@@ -49,8 +49,10 @@ impl Candidate<'_> {
         self.tally.backlog + self.tally.both
     }
 
-    fn may_become_keeper(&self) -> bool {
-        self.reader.readiness != Readiness::Absent && (self.reader.may_yield || self.backlog_slots() == 0)
+    /// `has_work` says that a keeper would get any slots. Otherwise it would give its backlog up only to be idle.
+    fn may_become_keeper(&self, has_work: bool) -> bool {
+        self.reader.readiness != Readiness::Absent
+            && ((self.reader.may_yield && has_work) || self.backlog_slots() == 0)
     }
 
     fn is_helper(&self, needs_help: bool) -> bool {
@@ -81,7 +83,8 @@ impl Problem<'_> {
                     tally: tallies.get(id).copied().unwrap_or_default(),
                 })
             };
-            let keepers = keepers_among(candidates(), wanted);
+            let has_work = beside_keys.is_none() || self.may_move_quiet_slots(&pool);
+            let keepers = keepers_among(candidates(), wanted, has_work);
             if keepers.len() != wanted {
                 roles.vacant_topics.extend(&pool.topics);
             }
@@ -99,6 +102,24 @@ impl Problem<'_> {
             }
         }
         roles
+    }
+
+    /// Returns whether any slot for the keepers of a pool has no owner, or one that may revoke.
+    fn may_move_quiet_slots(&self, pool: &Pool<'_>) -> bool {
+        let mut own = self
+            .partitions
+            .iter()
+            .filter(|(tp, _)| pool.topics.contains(&tp.0));
+        own.any(|(_, partition)| {
+            let tied = partition
+                .holders
+                .iter()
+                .filter(|(id, _)| !may_yield(&self.readers, id));
+            let first = partition.first().unwrap_or_default();
+            !tied
+                .fold(first, |left, (_, slots)| left.difference(slots))
+                .is_empty()
+        })
     }
 
     fn tallies(&self) -> BTreeMap<&MemberId, Tally> {
@@ -121,7 +142,11 @@ impl Problem<'_> {
     }
 }
 
-fn keepers_among<'a>(candidates: impl Iterator<Item = Candidate<'a>>, wanted: usize) -> Vec<&'a MemberId> {
+fn keepers_among<'a>(
+    candidates: impl Iterator<Item = Candidate<'a>>,
+    wanted: usize,
+    has_work: bool,
+) -> Vec<&'a MemberId> {
     let (mut keepers, mut others): (Vec<_>, Vec<_>) = candidates.partition(Candidate::is_keeper);
     keepers.sort_by_key(|it| {
         (
@@ -131,7 +156,7 @@ fn keepers_among<'a>(candidates: impl Iterator<Item = Candidate<'a>>, wanted: us
     });
     let staying = keepers.iter().filter(|it| it.must_stay_keeper()).count();
     keepers.truncate(wanted.max(staying));
-    others.retain(Candidate::may_become_keeper);
+    others.retain(|it| it.may_become_keeper(has_work));
     others.sort_by_key(|it| {
         (
             it.reader.readiness,

@@ -339,3 +339,48 @@ fn helpers_keep_within_the_width_of_a_partition() {
     problem.settle();
     assert_eq!(problem.text((T, 0)), "a:128n b:3968");
 }
+
+#[test]
+fn a_loud_slot_stays_with_its_member_while_no_quiet_slot_can_move() {
+    let loud = SlotSet::from_iter(SlotSet::all().iter().take(1));
+    let sides = KeySides {
+        later: loud.clone(),
+        behind: loud.clone(),
+        ..KeySides::default()
+    };
+    let of_holders = |holders| Partition {
+        keys: Some(sides.clone()),
+        holders,
+        backlog: loud.clone(),
+        ..partition(None, 2)
+    };
+    let split = Holders::from([("a".into(), sides.first()), ("b".into(), loud.clone())]);
+    let whole = Holders::from([("a".into(), SlotSet::all())]);
+    let mut problem = Problem {
+        partitions: [((T, 0), of_holders(split)), ((T, 1), of_holders(whole))].into(),
+        deferred_topics: [T].into(),
+        keepers: 1,
+        ..Problem::default()
+    };
+    problem.join("ab", T);
+    problem.pause("a");
+    problem.settle();
+    assert_eq!(
+        [0, 1].map(|number| problem.text((T, number))),
+        ["a:4095 b:1", "a:4096"]
+    );
+    problem.join("a", T);
+    problem.settle();
+    let readers_of = |slots: &SlotSet| {
+        let holders = problem
+            .partitions
+            .values()
+            .flat_map(|partition| &partition.holders);
+        BTreeSet::from_iter(
+            holders
+                .filter(|(_, own)| !own.is_disjoint(slots))
+                .map(|(id, _)| id),
+        )
+    };
+    assert!(readers_of(&loud).is_disjoint(&readers_of(&sides.first())));
+}
