@@ -295,13 +295,6 @@ impl Divided {
     /// The lowest offset that somebody of the group may still need, as far as `live` knows: what a drained slice
     /// was searched for in vain does not count.
     pub fn outside_offset(&self, live: &Live) -> Offset {
-        let chains = self.chains.iter().flat_map(|(name, chain)| {
-            let transits = chain
-                .transits
-                .iter()
-                .filter_map(|transit| transit.pieces.lowest());
-            self.undone_from(live, *name).into_iter().chain(transits)
-        });
         if live.is_broken(Fault::OutsiderSeesHeldOnly) {
             let held = self
                 .chains
@@ -311,10 +304,18 @@ impl Divided {
                 return lowest;
             }
         }
-        chains
-            .chain(self.loose.lowest())
-            .min()
-            .unwrap_or(self.kept.offset)
+        let transits = self.chains.values().flat_map(|chain| &chain.transits);
+        let unowned = transits.filter_map(|transit| transit.pieces.lowest());
+        let mut lowest = unowned.chain(self.loose.lowest()).min();
+        // Every Fetch of a slice asks for this, so the records of a chain are looked at only if it can be the lowest.
+        for (name, chain) in &self.chains {
+            let later = chain.slices.iter().skip(1).map(|slice| slice.start);
+            let floor = later.fold(chain.pos, Offset::min);
+            if lowest.is_none_or(|lowest| floor < lowest) {
+                lowest = lowest.into_iter().chain(self.undone_from(live, *name)).min();
+            }
+        }
+        lowest.unwrap_or(self.kept.offset)
     }
 
     /// Checks what must hold between any two steps: invariant 1 (every slot in exactly one place) and 4 (ids grow
