@@ -272,11 +272,7 @@ impl Counting {
         let fresh =
             |key: &(LogId, SlotScheme)| Tally::by_scheme(key.0, key.1.clone(), lowest, TALLY_BYTES_MAX);
         let tally = self.tallies.entry(key).or_insert_with_key(fresh);
-        if tally.start() > lowest {
-            // Another group reads further back: begin anew.
-            tally.restart(lowest);
-        }
-        tally.trim(lowest);
+        tally.cover(lowest);
         tally
     }
 }

@@ -304,7 +304,7 @@ impl<'a> Answer<'a> {
             let is_as_stored =
                 selection.is_whole() && index.header().compression() == Ok(codec.compression());
             let out = self.out.run(if is_as_stored { Encoding::NONE } else { codec });
-            if self.bytes == 0 && !selection.is_whole() {
+            if self.bytes == 0 && !is_as_stored {
                 // As many bytes for each offset as in this batch.
                 let header = index.header();
                 let batches =

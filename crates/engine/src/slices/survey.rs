@@ -292,6 +292,12 @@ impl Chunk {
         size_of::<Self>() + size_of_val(self.slots.as_slice())
     }
 
+    /// Iterates over the indexes of its slots, each with its records.
+    fn counts(&self) -> impl Iterator<Item = (usize, f64)> {
+        let slots = self.slots.iter();
+        slots.map(|(slot, count)| (usize::from(*slot), f64::from(*count)))
+    }
+
     fn span(&self) -> f64 {
         (self.next - self.first) as f64
     }
@@ -355,24 +361,26 @@ impl Sample {
         counts.exact = false;
         let ranges = self.stands_for(part);
         let seen: f64 = self.chunks.iter().map(|chunk| chunk.span()).sum();
-        // Rates of the chunk before, and the sum of squared differences.
-        let mut before = vec![0.0; SLOTS];
-        let mut differences = vec![0.0; SLOTS];
         let mut records = vec![0.0; SLOTS];
-        for (number, (chunk, (from, to))) in self.chunks.iter().zip(&ranges).enumerate() {
-            let mut rates = vec![0.0; SLOTS];
-            for (slot, count) in &chunk.slots {
-                let slot = usize::from(*slot);
-                records[slot] += f64::from(*count);
-                rates[slot] = f64::from(*count) / chunk.span();
-                counts.counts[slot] += rates[slot] * offsets(part, slot, *from, *to);
+        for (chunk, (from, to)) in self.chunks.iter().zip(&ranges) {
+            for (slot, count) in chunk.counts() {
+                records[slot] += count;
+                counts.counts[slot] += count / chunk.span() * offsets(part, slot, *from, *to);
             }
-            if number > 0 {
-                for slot in 0..SLOTS {
-                    differences[slot] += (rates[slot] - before[slot]).powi(2);
-                }
+        }
+        // The sums of the squared differences between the rates of neighbours. A chunk has few of the slots.
+        let mut differences = vec![0.0; SLOTS];
+        let mut steps = vec![0.0; SLOTS];
+        for [earlier, later] in self.chunks.array_windows() {
+            earlier
+                .counts()
+                .for_each(|(slot, count)| steps[slot] -= count / earlier.span());
+            later
+                .counts()
+                .for_each(|(slot, count)| steps[slot] += count / later.span());
+            for (slot, _) in earlier.counts().chain(later.counts()) {
+                differences[slot] += std::mem::replace(&mut steps[slot], 0.0_f64).powi(2);
             }
-            before = rates;
         }
         let of_mean: Vec<f64> = differences
             .iter()

@@ -5,7 +5,8 @@
 //! that a reader stands in, and what came in since, are surveyed. The samples of those surveys are remembered, so that
 //! asking again reads next to nothing.
 //!
-//! Memory is bounded: when there are too many blocks, neighbours are merged, and blocks are twice as long from then on.
+//! Memory is bounded. When there are too many blocks, the first goes if its readers have passed it. Otherwise neighbours are
+//! merged, and blocks are twice as long from then on.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -25,7 +26,7 @@ use super::survey::{Part, Samples, SlotCounts, records_of, survey, survey_part};
 const BLOCK_RECORDS: u64 = 4096;
 /// Fewest blocks that merging leaves room for.
 const BLOCKS_MIN: usize = 4;
-/// [`Tally::catch_up`] reads only if the high watermark is within so many of its steps.
+/// [`Tally::catch_up`] reads only if the high watermark is within so many of its steps, decompressed.
 const CATCH_UP_STEPS: u64 = 8;
 
 /// The tally of one log.
@@ -39,6 +40,10 @@ pub struct Tally {
     /// Records of a full block.
     block_records: u64,
     blocks_max: usize,
+    /// The lowest offset that the latest count has asked for.
+    needed_from: Offset,
+    /// How many times larger the records of the latest step were than their batches; at least 1.
+    expansion: u64,
     samples: Mutex<Samples>,
 }
 
@@ -89,6 +94,8 @@ impl Tally {
             end: start,
             block_records: BLOCK_RECORDS,
             blocks_max: (bytes_max / size_of::<[u32; SLOTS]>()).max(BLOCKS_MIN),
+            needed_from: start,
+            expansion: 1,
             samples: Mutex::default(),
         }
     }
@@ -132,6 +139,9 @@ impl Tally {
                 self.count(&batch);
             }
         }
+        if let Some(expansion) = cost.opened.checked_div(cost.read) {
+            self.expansion = expansion.max(1);
+        }
         Ok(cost)
     }
 
@@ -147,27 +157,22 @@ impl Tally {
         bytes_max: usize,
     ) -> Result<Cost, SourceError> {
         let behind = source.bytes_between(self.log, self.end, high_watermark);
-        match behind <= CATCH_UP_STEPS.saturating_mul(bytes_max as u64) {
-            true => self.advance(source, high_watermark, bytes_max),
+        let step_bytes = (bytes_max as u64 / self.expansion).max(1);
+        match behind <= CATCH_UP_STEPS.saturating_mul(step_bytes) {
+            true => self.advance(source, high_watermark, step_bytes as usize),
             false => Ok(Cost::default()),
         }
     }
 
-    /// Begins anew at `start`, with the samples that it has.
-    pub fn restart(&mut self, start: Offset) {
-        self.blocks.clear();
-        (self.end, self.block_records) = (start, BLOCK_RECORDS);
-    }
-
-    /// Forgets blocks that lie wholly below the lowest offset anybody will ask for. If that is ahead of what was counted,
-    /// counting goes on from there.
-    pub fn trim(&mut self, below: Offset) {
-        while self.blocks.front().is_some_and(|block| block.next <= below) {
-            self.blocks.pop_front();
-        }
-        if self.blocks.is_empty() {
-            self.end = self.end.max(below);
-            self.block_records = BLOCK_RECORDS;
+    /// Makes it fit for counts from `lowest` on: it begins anew there unless it covers that offset.
+    ///
+    /// Earlier blocks stay until their room is needed. The planner, a scrape and the lag begin at different offsets, and
+    /// each would otherwise have the log counted again.
+    pub fn cover(&mut self, lowest: Offset) {
+        self.needed_from = lowest;
+        if !(self.start()..self.end).contains(&lowest) {
+            self.blocks.clear();
+            (self.end, self.block_records) = (lowest, BLOCK_RECORDS);
         }
     }
 
@@ -193,7 +198,13 @@ impl Tally {
     }
 
     fn make_room(&mut self) {
-        if self.blocks.len() < self.blocks_max {
+        let needed_from = self.needed_from;
+        if self.blocks.len() < self.blocks_max
+            || self
+                .blocks
+                .pop_front_if(|block| block.next <= needed_from)
+                .is_some()
+        {
             return;
         }
         let mut merged = VecDeque::with_capacity(self.blocks.len());
@@ -230,7 +241,8 @@ impl Tally {
         let starts = starts(sieve);
         let mut counts = SlotCounts::default();
         let mut cut = Vec::new();
-        for block in &self.blocks {
+        let from = starts.first().copied().unwrap_or(upto);
+        for block in self.blocks.iter().filter(|block| block.next > from) {
             let is_cut = |offset| block.first < offset && offset < block.next;
             if is_cut(upto) || starts.iter().any(|start| is_cut(*start)) {
                 cut.push(block);
@@ -238,10 +250,7 @@ impl Tally {
                 add_whole(block, sieve, &mut counts);
             }
         }
-        let outside = [
-            (starts.first().copied().unwrap_or(upto), self.start().min(upto)),
-            (self.end.max(starts.first().copied().unwrap_or(upto)), upto),
-        ];
+        let outside = [(from, self.start().min(upto)), (self.end.max(from), upto)];
         let outside: Vec<_> = outside.into_iter().filter(|(from, to)| from < to).collect();
         let bytes_each = bytes_max / (cut.len() + outside.len()).max(1);
         let part = |from, to| Part {

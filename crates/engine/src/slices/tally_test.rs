@@ -1,4 +1,5 @@
 use anabranch_core::slots::SlotSet;
+use anabranch_wire::batch::Compression;
 
 use super::super::fake::{Fake, LOG, share, sieve};
 use super::*;
@@ -116,11 +117,34 @@ fn what_came_in_since_is_counted_in() {
 }
 
 #[test]
-fn trimming_moves_the_start_and_what_lies_below_can_still_be_asked_for() {
+fn counts_that_begin_at_different_offsets_do_not_read_the_log_again() {
     let fake = log();
     let mut tally = full(&fake, 1 << 20);
-    tally.trim(30_000);
-    assert!((20_000..=30_000).contains(&tally.start()) && tally.end() == fake.end());
+    for lowest in [30_000, 10_000, 30_001] {
+        tally.cover(lowest);
+        assert_eq!(tally.advance(&fake, fake.end(), 10_000).unwrap().read, 0);
+    }
+    tally.cover(fake.end() + 5);
+    assert_eq!(
+        (tally.start(), tally.end(), tally.memory_bytes()),
+        (fake.end() + 5, fake.end() + 5, 0)
+    );
+    tally.cover(10);
+    assert_eq!((tally.start(), tally.end()), (10, 10));
+}
+
+#[test]
+fn passed_blocks_make_room_and_what_lies_below_can_still_be_asked_for() {
+    let fake = log();
+    let mut tally = Tally::new(LOG, 0, 0);
+    while tally.end() < fake.end() {
+        tally.advance(&fake, fake.end(), 10_000).unwrap();
+        tally.cover(tally.end() - 1);
+    }
+    assert_eq!(
+        (tally.blocks.len(), tally.block_records),
+        (BLOCKS_MIN, BLOCK_RECORDS)
+    );
     let cache = ScanCache::new(8 << 20);
     let all = sieve(&SlotSet::all(), 0, Offset::MAX);
     let found = tally
@@ -128,13 +152,16 @@ fn trimming_moves_the_start_and_what_lies_below_can_still_be_asked_for() {
         .unwrap();
     assert!(found.is_exact());
     assert_eq!(found.sum(&SlotSet::all()), fake.end() as u64);
-    tally.trim(fake.end() + 5);
-    assert_eq!(
-        (tally.start(), tally.end(), tally.memory_bytes()),
-        (fake.end() + 5, fake.end() + 5, 0)
-    );
-    tally.trim(10);
-    assert_eq!(tally.end(), fake.end() + 5);
+}
+
+#[test]
+fn a_backlog_that_is_small_only_while_compressed_is_not_counted_to_its_end() {
+    let mut fake = Fake::new();
+    (0..200).for_each(|_| fake.push(Compression::Zstd, 1_000, &["a"; 20]));
+    let step_bytes = fake.bytes_between(LOG, 0, fake.end()) as usize / 4;
+    let mut tally = Tally::new(LOG, 0, 1 << 20);
+    let steps = [(); 5].map(|()| tally.catch_up(&fake, fake.end(), step_bytes).unwrap().read > 0);
+    assert_eq!(steps, [true, false, false, false, false]);
 }
 
 #[test]
@@ -154,7 +181,7 @@ fn counting_a_large_backlog_again_reads_next_to_nothing() {
     let (fake, cache) = (log(), ScanCache::new(8 << 20));
     let mut tally = Tally::new(LOG, 0, 1 << 20);
     let mut count = |from| {
-        tally.restart(from);
+        tally.cover(from);
         let all = sieve(&SlotSet::all(), from, Offset::MAX);
         let mut cost = tally.catch_up(&fake, fake.end(), 10_000).unwrap();
         let counts = tally
@@ -172,6 +199,6 @@ fn counting_a_large_backlog_again_reads_next_to_nothing() {
         while_half_is_read < 2 * first,
         "{while_half_is_read} after {first}"
     );
-    tally.restart(fake.end() - 1_000);
+    tally.cover(fake.end() - 1_000);
     assert!(tally.catch_up(&fake, fake.end(), 10_000).unwrap().read > 0);
 }
