@@ -3,6 +3,8 @@
 //! A few records compress badly, so consecutive batches are merged first where no consumer can tell: each record keeps
 //! its offset, timestamp, leader epoch, producer and sequence number.
 
+use std::borrow::Cow;
+
 use zstd::zstd_safe::CParameter;
 
 use super::compress::Compression;
@@ -27,8 +29,12 @@ const ZSTD_SHORT_RUN_LEVEL: i32 = -1;
 /// Returns the records of uncompressed `batches`, whose offsets ascend, as batches in `encoding`. Batches that would not
 /// shrink or do not parse are returned as they are, so the result is never longer.
 pub fn merge_and_encode(batches: &[u8], encoding: Encoding) -> Vec<u8> {
-    let mut encoder = Encoder { encoding, zstd: None };
-    let mut out = Vec::new();
+    let mut encoder = Encoder {
+        encoding,
+        zstd: None,
+        body: Vec::new(),
+    };
+    let mut out = Vec::with_capacity(batches.len());
     let mut done = 0;
     let mut headers = BatchIter::new(batches).map_while(Result::ok).peekable();
     while let Some((start, first)) = headers.next() {
@@ -37,10 +43,12 @@ pub fn merge_and_encode(batches: &[u8], encoding: Encoding) -> Vec<u8> {
             done += next.size();
         }
         let run = batches.get(start..done).unwrap_or_default();
-        let smaller = encoder.encode(run).filter(|batch| batch.len() < run.len());
-        out.extend_from_slice(smaller.as_deref().unwrap_or(run));
+        if encoder.append(run, &mut out).is_none() {
+            out.extend_from_slice(run);
+        }
     }
     out.extend_from_slice(batches.get(done..).unwrap_or_default());
+    out.shrink_to_fit();
     out
 }
 
@@ -59,10 +67,13 @@ fn continues(first: &BatchHeader, next: &BatchHeader) -> bool {
 }
 
 /// Returns the records of a run of batches, and a header for them all that lacks its length and checksum.
-fn merge(run: &[u8]) -> Option<(BatchHeader, Vec<u8>)> {
+fn merge(run: &[u8]) -> Option<(BatchHeader, Cow<'_, [u8]>)> {
     let mut merged = BatchHeader::parse(run).ok()?;
     if merged.is_control() || merged.compression() != Ok(Compression::None) {
         return None;
+    }
+    if merged.size() == run.len() {
+        return Some((merged, run.get(HEADER_LEN..)?.into()));
     }
     merged.record_count = 0;
     let mut body = Vec::with_capacity(run.len() + run.len() / 16);
@@ -91,23 +102,26 @@ fn merge(run: &[u8]) -> Option<(BatchHeader, Vec<u8>)> {
         merged.last_offset_delta = header.last_offset_delta.checked_add(offset_shift)?;
         merged.max_timestamp = merged.max_timestamp.max(header.max_timestamp);
     }
-    Some((merged, body))
+    Some((merged, body.into()))
 }
 
 struct Encoder {
     encoding: Encoding,
     /// Kept between runs, since its tables cost more than a short run does.
     zstd: Option<zstd::bulk::Compressor<'static>>,
+    /// The compressed records of the latest run.
+    body: Vec<u8>,
 }
 
 impl Encoder {
-    /// Returns a run of batches as one compressed batch; `None` if it is too short, or that fails.
-    fn encode(&mut self, run: &[u8]) -> Option<Vec<u8>> {
+    /// Appends a run of batches as one compressed batch. Returns `None`, and appends nothing, if the run is too short,
+    /// would not shrink, or cannot be compressed.
+    fn append(&mut self, run: &[u8], out: &mut Vec<u8>) -> Option<()> {
         if run.len() < HEADER_LEN + RECORD_BYTES_MIN {
             return None;
         }
         let (mut header, records) = merge(run)?;
-        let body = if self.encoding.compression() == Compression::Zstd {
+        if self.encoding.compression() == Compression::Zstd {
             if self.zstd.is_none() {
                 self.zstd = zstd::bulk::Compressor::new(ZSTD_LEVEL).ok();
             }
@@ -118,17 +132,24 @@ impl Encoder {
             };
             let zstd = self.zstd.as_mut()?;
             zstd.set_parameter(CParameter::CompressionLevel(level)).ok()?;
-            zstd.compress(&records).ok()?
+            self.body.clear();
+            self.body.reserve(zstd::zstd_safe::compress_bound(records.len()));
+            zstd.compress_to_buffer(&records, &mut self.body).ok()?;
         } else {
-            self.encoding.compress(Some(GZIP_LEVEL), &records).ok()?
-        };
-        header.batch_length = i32::try_from(HEADER_LEN - LENGTH_END + body.len()).ok()?;
+            self.body = self.encoding.compress(Some(GZIP_LEVEL), &records).ok()?;
+        }
+        if HEADER_LEN + self.body.len() >= run.len() {
+            return None;
+        }
+        header.batch_length = i32::try_from(HEADER_LEN - LENGTH_END + self.body.len()).ok()?;
         header.attributes |= i16::from(self.encoding.compression().id());
         let mut raw = [0; HEADER_LEN];
         header.write_to(&mut raw);
-        let mut batch = [&raw, body.as_slice()].concat();
-        seal(&mut batch);
-        Some(batch)
+        let start = out.len();
+        out.extend_from_slice(&raw);
+        out.extend_from_slice(&self.body);
+        seal(out.get_mut(start..).unwrap_or_default());
+        Some(())
     }
 }
 
