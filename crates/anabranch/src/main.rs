@@ -19,7 +19,6 @@
 
 mod acl;
 mod advise;
-mod allocator;
 mod ambiguous;
 mod bundle;
 mod checklist;
@@ -70,6 +69,10 @@ use clap::{CommandFactory, FromArgMatches};
 
 use crate::cli::{Cli, Command};
 use crate::failure::Outcome;
+
+/// Any thread can fill a cache. With glibc's allocator, what one has freed is of no use to those of other arenas.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let parsed = help::command_groups::parser(std::env::args_os()).try_get_matches();

@@ -79,10 +79,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     for open in resolved.settings.exposures() {
         tracing::warn!("{}; {}", open.problem, open.remedy);
     }
-    crate::allocator::keep_freed_memory();
     let cores = std::thread::available_parallelism().map_or(WORKERS.0, usize::from);
     let workers = cores.clamp(WORKERS.0, WORKERS.1);
-    crate::allocator::share_arenas(workers);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
         .thread_name("anabranch")
@@ -103,7 +101,6 @@ async fn serve(args: &Args, resolved: &Resolved, format: Format) -> Outcome {
         ..settings.config()
     };
     keep_descriptors(&mut config)?;
-    tokio::spawn(crate::allocator::trim_regularly());
     // Before the server starts, so that no moment is left in which a signal would end the process unclean.
     let mut signals =
         Signals::new().map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;

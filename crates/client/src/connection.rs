@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
+use crate::buffers::BUFFERS;
 use crate::error::reason;
 use crate::handshakes::Handshakes;
 use crate::overlap::first_success;
@@ -27,9 +28,6 @@ use crate::{Address, Config, Credentials, Error, ErrorKind, Family, Foreign, mut
 
 /// The largest response to ApiVersions and to the SASL requests.
 pub(crate) const SETUP_BYTES_MAX: usize = 1 << 20;
-
-/// Memory that is reserved for a response before it arrives.
-const RESERVED_BYTES_MAX: usize = 9 << 20;
 
 /// Bytes of a request that must leave within one silence timeout.
 const WRITE_BYTES_MAX: usize = 128 << 10;
@@ -199,8 +197,7 @@ impl Connection {
                 return Err(ErrorKind::Protocol(text));
             }
         };
-        // Beyond that the buffer grows with the bytes that arrive, not with the length that is claimed.
-        let mut response = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
+        let mut response = BUFFERS.take(length);
         let mut rest = (&mut self.stream).take(length as u64);
         while response.len() < length {
             if within(silence, rest.read_buf(&mut response)).await? == 0 {
@@ -208,7 +205,7 @@ impl Connection {
             }
         }
         match response.starts_with(&id.to_be_bytes()) {
-            true => Ok(response.into()),
+            true => Ok(BUFFERS.freeze(response)),
             false if is_first => Err(ErrorKind::Foreign(Foreign::Other)),
             false => Err(ErrorKind::Protocol(
                 "a response has another request's correlation id".to_owned(),

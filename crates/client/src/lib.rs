@@ -10,6 +10,7 @@
 //! It has no producer and no group member. No error and no `Debug` output contains a password, a token or a key.
 
 mod address;
+mod buffers;
 mod client;
 mod config;
 mod connection;
