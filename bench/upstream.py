@@ -23,6 +23,8 @@ ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT / "compat"))
 
 # ruff: noqa: E402
+import haproxy
+
 from runner import batch, clients, direct, messages, setup
 from runner.cluster import Cluster, Listener, OptimisedServer
 from runner.context import Context, Pool
@@ -130,9 +132,9 @@ class Bench:
         self.cluster.delete_topic(topic)
 
 
-def cpu_seconds(node: Node) -> float:
-    """Returns the user and system time of a node's process."""
-    fields = Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()
+def cpu_seconds(pid: int | None) -> float:
+    """Returns the user and system time of a process."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
@@ -207,34 +209,45 @@ def read_all(wire: Wire, topic: str, end: int) -> tuple[int, float]:
 
 
 def catch_up(bench: Bench) -> Iterator[Figure]:
-    """One raw reader on 2 GB, three times on each side in turn, through a new node each time."""
+    """One raw reader on 2 GB, three times on each side in turn, through a new node and a new HAProxy."""
     with bench.node() as context:
         kafka = direct.directly(context)
         topic = kafka.topic()
         end = fill(kafka, topic, 2 * GB * bench.scale)
         os.sync()
         # Warms up Kafka.
-        direct_seconds = [read_all(kafka.wire(), topic, end)[1] for _ in range(3)]
-    runs = []
+        direct_reads = [read_all(kafka.wire(), topic, end) for _ in range(3)]
+
+    def read_through(wire: Wire, pid: int | None) -> tuple[float, float]:
+        """Returns the bytes a second, and the process's CPU time for each GB."""
+        before = cpu_seconds(pid)
+        size, seconds = read_all(wire, topic, end)
+        return size / seconds, (cpu_seconds(pid) - before) / size * GB
+
+    node_runs, proxy_runs = [], []
     for _ in range(3):
         with bench.node() as context:
-            direct_seconds.append(read_all(direct.directly(context).wire(), topic, end)[1])
-            before = cpu_seconds(context.broker)
-            size, seconds = read_all(context.wire(), topic, end)
-            runs.append((size / seconds, cpu_seconds(context.broker) - before))
+            direct_reads.append(read_all(direct.directly(context).wire(), topic, end))
+            node_runs.append(read_through(context.wire(), context.broker.pid))
+        with haproxy.in_front_of(bench.cluster.bootstrap, bench.environment.logs) as proxy:
+            proxy_runs.append(read_through(proxy.wire, proxy.pid))
     bench.cluster.delete_topic(topic)
-    ours, cpu = map(statistics.median, zip(*runs, strict=True))
+    ours, cpu = map(statistics.median, zip(*node_runs, strict=True))
+    proxied, proxy_cpu = map(statistics.median, zip(*proxy_runs, strict=True))
     # Kafka's best read counts, so that a cold JVM or page cache does not flatter the node.
-    theirs = size / min(direct_seconds)
-    # src/case/scripts.rs parses these numbers.
+    theirs = max(size / seconds for size, seconds in direct_reads)
+    # src/case/scripts.rs parses the numbers of the first two rows.
     measured = f"{rounded(ours / MB)} against {rounded(theirs / MB)} MB/s".replace(",", "")
-    yield Figure("unsplit catch-up: rate", measured, ours / theirs, "at least", 0.6)
-    measured = f"{rounded(cpu)} s for {size / GB:.2f} GB"
-    yield Figure("unsplit catch-up: CPU-seconds per GB", measured, cpu / size * GB, "at most", 1)
+    yield Figure("unsplit catch-up: rate", measured, ours / theirs, "at least", 0.85)
+    yield Figure("unsplit catch-up: CPU-seconds per GB", f"{rounded(cpu)} s", cpu, "at most", 1)
+    measured = f"{rounded(ours / MB)} against {rounded(proxied / MB)} MB/s"
+    yield Figure("the same beside HAProxy: rate", measured, ours / proxied, "at least", 0.9)
+    measured = f"{rounded(cpu)} against {rounded(proxy_cpu)} s"
+    yield Figure("the same beside HAProxy: CPU-seconds per GB", measured, cpu / proxy_cpu, "at most", 1.25)
 
 
 def latency(bench: Bench) -> Iterator[Figure]:
-    """From a write to Kafka until a waiting fetch has the record; both sides in turn, a topic for each."""
+    """From a write to Kafka until a waiting fetch has the record; three sides in turn, a topic for each."""
     record = batch.build([(b"key", b"x" * 100)])
 
     def one(reader: Wire, writer: Wire, topic: str, offset: int) -> float:
@@ -250,17 +263,21 @@ def latency(bench: Bench) -> Iterator[Figure]:
         check(answer.raw(answer.left()).endswith(record[21:]), f"the fetch at {offset} lacks the record")
         return seconds * 1000
 
-    with bench.node() as context:
+    with (
+        bench.node() as context,
+        haproxy.in_front_of(bench.cluster.bootstrap, bench.environment.logs) as proxy,
+    ):
         kafka, count = direct.directly(context), int(2_000 * bench.scale)
-        sides = [(context.wire(), kafka.topic("ours")), (kafka.wire(), kafka.topic("theirs"))]
+        readers = {"ours": context.wire(), "theirs": kafka.wire(), "proxied": proxy.wire}
+        sides = [(reader, kafka.topic(name)) for name, reader in readers.items()]
         for reader, topic in sides:
             kafka.raw_write(topic, record)
             read_all(reader, topic, 1)
         writer = kafka.wire()
         times = [[one(reader, writer, topic, n) for reader, topic in sides] for n in range(1, count)]
     # The first half warms up Kafka.
-    ours, theirs = map(statistics.median, zip(*times[count // 2 :], strict=True))
-    measured = f"{rounded(ours)} against {rounded(theirs)} ms"
+    ours, theirs, proxied = map(statistics.median, zip(*times[count // 2 :], strict=True))
+    measured = f"{rounded(ours)} against {rounded(theirs)} ms; {rounded(proxied)} ms through HAProxy"
     yield Figure("end-to-end latency, median", measured, ours / theirs, "at most", 2)
 
 

@@ -50,7 +50,7 @@ fn catch_up_figures(table: &str) -> Option<Numbers> {
         ("n1.mb_s".into(), figure("catch-up: rate", 0)?),
         ("n1.direct_mb_s".into(), figure("catch-up: rate", 1)?),
         ("n1.to_direct".into(), figure("catch-up: rate", 2)?),
-        ("n1.cpu_s_per_gb".into(), figure("catch-up: CPU", 2)?),
+        ("n1.cpu_s_per_gb".into(), figure("catch-up: CPU", 1)?),
     ]))
 }
 
@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn a_missed_target_has_figures_and_a_failure_has_none() {
-        let table = "| unsplit catch-up: rate | 518 against 571 MB/s | 0.91 | at least 0.6 | met |\n\
-                     | unsplit catch-up: CPU-seconds per GB | 2.63 s for 2.00 GB | 1.32 | at most 1 | MISSED |";
+        let table = "| unsplit catch-up: rate | 518 against 571 MB/s | 0.91 | at least 0.85 | met |\n\
+                     | unsplit catch-up: CPU-seconds per GB | 1.3 s | 1.32 | at most 1 | MISSED |";
         assert_eq!(
             Vec::from_iter(catch_up_figures(table).unwrap().into_values()),
             [1.32, 571.0, 518.0, 0.91]

@@ -163,7 +163,7 @@ pub(super) const NODE_ROWS: &[Row] = &[
         "N1",
         "Catching up on an unsplit partition",
         "n1.to_direct",
-        AbsoluteAtLeast(0.6),
+        AbsoluteAtLeast(0.85),
     )
     .sides("Kafka, read directly", Sides::Rival("n1.mb_s", "n1.direct_mb_s")),
     main(
