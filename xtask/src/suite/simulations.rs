@@ -19,7 +19,7 @@ const ONCE_HARMED: [&str; 9] = [
 const ONCE_STALLED: [&str; 8] = ["18", "40", "72", "79", "84", "92", "112", "128"];
 
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
-const ONCE_FAILED: [&str; 9] = [
+const ONCE_FAILED: [&str; 11] = [
     "1000000001091",
     "121100377",
     "123100324",
@@ -29,8 +29,10 @@ const ONCE_FAILED: [&str; 9] = [
     "2000174000644",
     "2000182000254",
     "2000182000498",
+    "2000191000236",
+    "2000191000849",
 ];
-const ONCE_FAILED_UPSTREAM: [&str; 12] = [
+const ONCE_FAILED_UPSTREAM: [&str; 13] = [
     "121200019",
     "120403929",
     "129300403",
@@ -43,6 +45,7 @@ const ONCE_FAILED_UPSTREAM: [&str; 12] = [
     "131303409",
     "2000131200513",
     "2000175000001",
+    "2000190002240",
 ];
 
 /// Placement seeds in which a node's hindrance ends just before the first check, or leaves a move between the others.

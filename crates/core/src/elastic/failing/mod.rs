@@ -78,6 +78,11 @@ pub(crate) struct Failing {
 }
 
 impl Failing {
+    /// Returns whether a key of a group is known to fail, in place or aside.
+    pub(crate) fn has_keys(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|it| !it.keys.is_empty())
+    }
+
     /// Returns the members that read the failing keys of a group.
     pub(crate) fn retriers(&self, group: &str) -> Retriers {
         let keys = self.groups.get(group);

@@ -35,6 +35,8 @@ pub(crate) struct PauseGuard<'a> {
     now_ms: u64,
     /// How long a commit counts as a sign that its member consumes. It spans two planning rounds.
     fresh_ms: u64,
+    /// Whether a key fails. The round of the snapshot may set it aside.
+    has_failing_key: bool,
 }
 
 impl<'a> PauseGuard<'a> {
@@ -48,6 +50,7 @@ impl<'a> PauseGuard<'a> {
             topics: group.topics(),
             now_ms: group.now().mono_ms,
             fresh_ms: CONSUMING_SIGN_MS.saturating_add(interval_ms / 2),
+            has_failing_key: elastic.failing.has_keys(group.id),
         })
     }
 
@@ -69,12 +72,14 @@ impl<'a> PauseGuard<'a> {
                 self.mark_paused(state, snapshot);
             }
         }
-        // The layout of a deferral moves slots whatever the planner would do.
+        // The layout of a deferral, or for keys, moves slots whatever the planner would do.
         let defers = self
             .group
             .split_cursors()
             .any(|(_, split)| split.deferral().is_some());
-        if snapshot.dealt_by_number && !defers && !may_move_slots(snapshot) {
+        let keeps_keys_apart =
+            snapshot.settings.keepers > 0 || self.group.brakes().has_keys() || self.has_failing_key;
+        if snapshot.dealt_by_number && !defers && !keeps_keys_apart && !may_move_slots(snapshot) {
             return;
         }
         let unowned = with_unowned_slots(snapshot);
