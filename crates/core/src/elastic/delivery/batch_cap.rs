@@ -82,7 +82,13 @@ impl BatchCap {
         }
         let measured = std::mem::take(&mut self.measuring);
         self.compare(measured);
-        let fitting = measured.records.saturating_mul(batch_ms) / measured.ms.max(1);
+        let (work, ms) = (measured.records.saturating_mul(batch_ms), measured.ms.max(1));
+        // It is rounded away from the measured size, or a small cap would stay as it is and never show a timer.
+        let fitting = if ms < batch_ms {
+            work.div_ceil(ms)
+        } else {
+            work / ms
+        };
         let next = match self.commits_by_timer {
             Some(true) => records.max(measured.records.saturating_mul(2)),
             // A small step would not show whether the time follows the records.
@@ -212,6 +218,24 @@ mod tests {
                 cap.room(0) > 1_000,
                 "{first_ms} and {timer_ms} ms, {left_out} left out: {cap:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_timer_near_a_quarter_of_the_interval_is_found_after_an_irregular_commit() {
+        let limit = BatchLimit {
+            interval_ms: INTERVAL_MS,
+            earlier_timeouts: 0,
+        };
+        for timer_ms in [60_000, 70_000, 74_000, 76_000, 80_000] {
+            for first_ms in [10_000, 40_000, 50_000] {
+                let mut cap = BatchCap::new(limit, SliceId::new(1).unwrap(), None);
+                for ms in [first_ms].into_iter().chain([timer_ms; 20]) {
+                    let records = cap.room(0);
+                    cap.committed(Period { ms, records });
+                }
+                assert!(cap.room(0) > 1_000, "{first_ms} and {timer_ms} ms: {cap:?}");
+            }
         }
     }
 
