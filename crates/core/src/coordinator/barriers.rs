@@ -7,7 +7,6 @@ use crate::cursor::{Cursor, SliceId};
 use crate::elastic::Snapshot;
 use crate::elastic::delivery::{SuspendedKeys, TopicMessages};
 use crate::elastic::enabled::is_enabled;
-use crate::elastic::measurements::Audience;
 use crate::elastic::slot_schemes::{key_check, slot_scheme};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupView, TopicPartition};
@@ -115,11 +114,9 @@ impl Coordinator {
         snapshot: &Snapshot,
     ) -> Round {
         let (model, elastic) = self.inner.parts_mut();
-        let stall_ms = elastic
+        let due = elastic
             .delivery
-            .stall_after_ms(Audience::Planner, step.now.mono_ms, group);
-        let barriers = &mut elastic.delivery.barriers;
-        let due = barriers.due_merges(model.view(group), &elastic.ownership, snapshot, stall_ms);
+            .due_merges(model.view(group), &elastic.ownership, snapshot);
         if due.is_empty() {
             return Round::Continues;
         }

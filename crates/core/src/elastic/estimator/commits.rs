@@ -73,6 +73,8 @@ pub(super) struct CommitHistory {
     timer: CommitTimer,
     /// Whether it has got other partitions since the latest commit.
     is_interrupted: bool,
+    /// Whether it has stood at a barrier since the latest commit, so that the clock does not show its pace.
+    was_at_barrier: bool,
 }
 
 impl CommitHistory {
@@ -82,6 +84,10 @@ impl CommitHistory {
 
     pub(super) fn interrupted(&mut self) {
         self.is_interrupted = true;
+    }
+
+    pub(super) fn stands_at_barrier(&mut self) {
+        self.was_at_barrier = true;
     }
 
     pub(super) fn observe(&mut self, now_ms: u64, state: MemberState, work: Work) {
@@ -96,7 +102,8 @@ impl CommitHistory {
     /// Notes a commit in one partition. Those of one request count as one commit.
     pub(super) fn committed(&mut self, now_ms: u64, records: u64) {
         if self.latest_ms() != Some(now_ms) {
-            let wait_ms = self.silent_ms(now_ms);
+            let counts = !std::mem::take(&mut self.was_at_barrier);
+            let wait_ms = self.silent_ms(now_ms).filter(|_| counts);
             // The first wait depends on the phase of the client's timer.
             if let Some(wait_ms) = wait_ms.filter(|_| self.latest.is_some()) {
                 let before = self
@@ -106,7 +113,7 @@ impl CommitHistory {
                 self.interval_ms = Some(wait_ms.saturating_mul(LATEST_PERCENT).saturating_add(before) / 100);
             }
             self.waits_ms = [self.waits_ms[1], wait_ms];
-            self.peaks_ms = [self.peaks_ms[1], self.peak_ms.take()];
+            self.peaks_ms = [self.peaks_ms[1], self.peak_ms.take().filter(|_| counts)];
             self.seen = self.seen.saturating_add(1);
             self.uncommitted_since_ms = Some(now_ms);
         }

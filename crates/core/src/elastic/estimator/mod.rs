@@ -122,6 +122,12 @@ impl Estimator {
         }
     }
 
+    /// Notes that the member may commit nothing more before its slice merges at a barrier. That merge waits for three
+    /// times the recent waits for a commit, so each would wait three times as long as the last if this one counted.
+    pub(super) fn stands_at_barrier(&mut self) {
+        self.commits.stands_at_barrier();
+    }
+
     /// Notes that records of a slice were delivered to the member.
     pub(super) fn delivered(&mut self, now_ms: u64) {
         self.commits.delivered(now_ms);

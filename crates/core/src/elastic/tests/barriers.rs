@@ -195,6 +195,21 @@ fn slices_merge_if_their_members_commit_only_with_later_records() {
 }
 
 #[test]
+fn the_wait_at_a_barrier_does_not_lengthen_the_wait_at_the_next() {
+    let mut world = World::in_halves(Handover::Revoke);
+    let barrier = keyless(700);
+    world.fetch_up_to("a", &barrier);
+    world.fetch_up_to("b", &barrier);
+    world.live(17);
+    let alone = world.with_all_slots().unwrap();
+    world.pass_barrier(alone, &Vec::from_iter(100..702), &barrier);
+    world.live(1);
+    world.commit_in_slice(alone, 701);
+    let stall_ms = world.bench.coordinator.stall_after_ms(world.bench.now, "g");
+    assert!(stall_ms <= Some(15_000), "{stall_ms:?}");
+}
+
+#[test]
 fn merged_slices_are_not_split_again_however_far_their_commits_are_before_the_barrier() {
     let mut world = World::in_halves(Handover::Revoke);
     let barrier = keyless(5_000);

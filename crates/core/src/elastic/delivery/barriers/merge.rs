@@ -4,7 +4,10 @@
 
 use super::{Barriers, PartitionBarriers, SuspendedKeys, refusal};
 use crate::cursor::{ChainState, ChainView};
+use crate::elastic::delivery::Delivery;
+use crate::elastic::estimator::Estimator;
 use crate::elastic::gate::{Permitted, Reassignment};
+use crate::elastic::measurements::Audience;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::planner::is_unresponsive;
 use crate::elastic::slot_schemes::slot_scheme;
@@ -25,19 +28,20 @@ const FETCHING_MS: u64 = 30_000;
 /// A merge waits for so many milliseconds for such a member if it would cancel the pause of another partition.
 const OTHER_PAUSE_MS: u64 = 300_000;
 
-impl Barriers {
-    /// Returns the partitions whose slices are to merge now, each with the member that gets it. `stall_ms` is the
-    /// time without a commit after which the members are taken to commit only with later records.
+impl Delivery {
+    /// Returns the partitions whose slices are to merge now, each with the member that gets it. Members that commit nothing
+    /// for the time of a stall are taken to commit only with later records.
     pub(crate) fn due_merges(
         &mut self,
         group: GroupView<'_>,
         ownership: &Ownership,
         snapshot: &Snapshot,
-        stall_ms: Option<u64>,
     ) -> Vec<Permitted<Reassignment>> {
+        let now_ms = snapshot.now.mono_ms;
+        let stall_ms = self.stall_after_ms(Audience::Planner, now_ms, group.id);
         let stall_ms = stall_ms.unwrap_or(3 * COMMIT_INTERVAL_ASSUMED_MS);
         let mut due = Vec::new();
-        self.partitions.retain(group.id, |tp, state| {
+        self.barriers.partitions.retain(group.id, |tp, state| {
             let Some((split, live)) = ownership.split(group, tp).filter(|_| !state.waiting.is_empty()) else {
                 state.progress = None;
                 return true;
@@ -45,7 +49,15 @@ impl Barriers {
             let mut chains = split.view(live);
             chains.retain(|chain| chain.state == ChainState::Held);
             let unowned = split.grantable(live).lowest();
-            let waited_ms = state.review_progress(&chains, unowned, stall_ms, snapshot.now.mono_ms);
+            let waited_ms = state.review_progress(&chains, unowned, stall_ms, now_ms);
+            for chain in chains.iter().filter(|it| state.waiting.contains_key(&it.chain)) {
+                // An application that commits the offset of its last record leaves one.
+                let uncommitted = split.outstanding(live, chain.chain);
+                if uncommitted == 1 || (uncommitted > 1 && waited_ms.is_some()) {
+                    self.estimators
+                        .report(now_ms, group.id, &chain.member, Estimator::stands_at_barrier);
+                }
+            }
             // Otherwise the merged slice could not pass either, since it lacks their slots.
             let are_keys_past = || {
                 let found = SuspendedKeys::of(group, ownership, tp).zip(state.first_reached());
@@ -65,8 +77,10 @@ impl Barriers {
         });
         due
     }
+}
 
-    /// Starts one of [`Self::due_merges`], unless that of a co-partitioned topic has included it.
+impl Barriers {
+    /// Starts one of [`Delivery::due_merges`], unless that of a co-partitioned topic has included it.
     pub(crate) fn merge(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
