@@ -190,6 +190,22 @@ impl Logs {
         self.confirmations.send_replace(());
     }
 
+    /// Lets no Fetch of a log pass until its leader has reported. Responses to the fetches in flight do not count.
+    pub fn forget_bounds(&self, log: LogId) {
+        if let Some(partition) = self.table().partitions.get_mut(&log) {
+            let generation = partition.generation + 1;
+            *partition = Partition::new(
+                Arc::clone(&partition.topic),
+                partition.topic_id,
+                partition.index,
+                None,
+            );
+            partition.generation = generation;
+        }
+        self.forget_batches(log);
+        self.confirmations.send_replace(());
+    }
+
     /// Drops the cached batches of a log.
     pub fn forget_batches(&self, log: LogId) {
         self.table().cache.forget(log);

@@ -14,7 +14,6 @@ use super::Tenure;
 use super::tenure::WAIT_STEP;
 use crate::directory::table::{Bundle, Change, Names, Table, Transfer, TransferId};
 use crate::kafka::Mutant;
-use crate::logs::Logs;
 use crate::shard::role::RETRY;
 use crate::shard::split_bounds::Unreported;
 use crate::shard::{Host, Locked, Shard, group_lock, share_locks, topics};
@@ -137,21 +136,6 @@ pub(super) async fn depart(shard: &Shard<impl Host>, tenure: &Tenure, to: u16, b
     }
 }
 
-/// Lets no Fetch of a log pass until its leader has reported. The former shard may have shown higher bounds than this has seen.
-fn forget_bounds(logs: &Logs, node: &Node, log: LogId) {
-    if let Some(found) = node.log(log)
-        && let Some(topic) = node.topic_by_id(found.topic())
-    {
-        logs.remove(log);
-        logs.add(
-            log,
-            (&topic.name.as_str().into(), topic.id.0),
-            found.partition(),
-            None,
-        );
-    }
-}
-
 /// Takes the state of a transfer in, and serves it. The caller has listed it as arriving.
 pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: TransferId, transfer: Transfer) {
     let Transfer {
@@ -176,8 +160,10 @@ pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: Tra
     let mut unreported = shard.read(|node| Unreported::of(node, parcel.split_partitions()));
     let silent = unreported.ask(&shard.settings.cluster, &shard.logs, &logs).await;
     let after = shard.host.with(|core| {
-        for log in silent {
-            forget_bounds(&shard.logs, core.node(), log);
+        // Another shard may have shown higher bounds than this one has seen, unless this one serves the topic.
+        let served = logs_of(core.node(), tenure.topics_here());
+        for log in silent.into_iter().filter(|log| !served.contains(log)) {
+            shard.logs.forget_bounds(log);
         }
         topics::publish(&shard, core, &logs);
         let ((), applied) = core.engine.update(core.now, |update| {
