@@ -7,6 +7,7 @@
 mod lags;
 mod start;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -73,6 +74,22 @@ impl CountTask {
     fn tally_key(&self) -> (LogId, SlotScheme) {
         (self.log, self.scheme())
     }
+}
+
+/// Keeps the tasks of at most `most` partitions: the preferred ones, and then those with the most records to count.
+pub fn keep_fullest(tasks: &mut Vec<CountTask>, most: usize, is_preferred: impl Fn((TopicId, i32)) -> bool) {
+    let mut ranks = BTreeMap::new();
+    for task in &*tasks {
+        let wanted = &task.wanted;
+        let records = task.high_watermark - wanted.from.max(task.log_start);
+        let rank = (is_preferred((wanted.topic, wanted.partition)), records);
+        let highest = ranks.entry(task.log).or_insert(rank);
+        *highest = rank.max(*highest);
+    }
+    let mut logs = Vec::from_iter(ranks);
+    logs.sort_by_key(|(_, rank)| Reverse(*rank));
+    logs.truncate(most);
+    tasks.retain(|task| logs.iter().any(|(log, _)| *log == task.log));
 }
 
 /// Counted records, for one [`Thought`] of the planner.

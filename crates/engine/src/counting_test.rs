@@ -33,6 +33,18 @@ fn count(tasks: &[CountTask]) -> Counted {
 }
 
 #[test]
+fn all_tasks_of_the_preferred_and_the_fullest_partitions_are_kept() {
+    let of = |(partition, from): (i32, Offset)| {
+        let mut one = task(from);
+        (one.log, one.wanted.partition) = (LogId(partition.try_into().unwrap()), partition);
+        one
+    };
+    let mut tasks = Vec::from([(0, 50), (1, 95), (1, 10), (2, 20), (3, 99)].map(of));
+    keep_fullest(&mut tasks, 2, |(_, partition)| partition == 3);
+    assert_eq!(tasks, [(1, 95), (1, 10), (3, 99)].map(of));
+}
+
+#[test]
 fn deleted_logs_leave_no_tallies_and_push_none_out() {
     let mut counting = Counting::default();
     let lasting = (LogId(0), SlotScheme::BY_KEY);

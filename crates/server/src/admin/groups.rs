@@ -8,7 +8,7 @@ use anabranch_core::elastic::Reading;
 use anabranch_core::group::CountWanted;
 use anabranch_core::group::Topics;
 use anabranch_core::ids::TopicId;
-use anabranch_engine::counting::{CountTask, Counted};
+use anabranch_engine::counting::{CountTask, Counted, keep_fullest};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -26,6 +26,10 @@ use crate::broker::{Broker, lags};
 
 /// Partitions that are shown by bands in one answer: those that are divided, then those with the most to read.
 const BANDED_MAX: usize = 16;
+
+/// A look at a group counts the records of so many partitions, and estimates the slices of all others. Each count reads
+/// the log, and the planner waits for it.
+const COUNTED_MAX: usize = 32;
 
 /// How the group is to be shown.
 #[derive(Debug, Default, Deserialize)]
@@ -177,11 +181,14 @@ pub(super) async fn count(broker: &Arc<Broker>, tasks: Vec<CountTask>) -> Option
     counted.ok()?.ok()
 }
 
-/// Counts the split partitions of a group, and those of `more`.
+/// Counts the split partitions of a group and those of `more`, up to [`COUNTED_MAX`].
 pub(super) async fn count_with(broker: &Arc<Broker>, group: &str, more: &[Banded]) -> Counted {
     broker.await_recalls(group).await;
     let mut tasks = broker.count_tasks_of(group);
     tasks.extend(broker.count_tasks(more.iter().filter_map(|one| one.count.clone())));
+    keep_fullest(&mut tasks, COUNTED_MAX, |key| {
+        more.iter().any(|one| one.key == key)
+    });
     count(broker, tasks).await.unwrap_or_default()
 }
 
