@@ -19,7 +19,7 @@ const ONCE_HARMED: [&str; 9] = [
 const ONCE_STALLED: [&str; 8] = ["18", "40", "72", "79", "84", "92", "112", "128"];
 
 /// Seeds that have shown a bug. A change of the plan gives them other runs.
-const ONCE_FAILED: [&str; 11] = [
+const ONCE_FAILED: [&str; 12] = [
     "1000000001091",
     "121100377",
     "123100324",
@@ -29,10 +29,11 @@ const ONCE_FAILED: [&str; 11] = [
     "2000174000644",
     "2000182000254",
     "2000182000498",
+    "2000191000008",
     "2000191000236",
     "2000191000849",
 ];
-const ONCE_FAILED_UPSTREAM: [&str; 13] = [
+const ONCE_FAILED_UPSTREAM: [&str; 14] = [
     "121200019",
     "120403929",
     "129300403",
@@ -45,6 +46,7 @@ const ONCE_FAILED_UPSTREAM: [&str; 13] = [
     "131303409",
     "2000131200513",
     "2000175000001",
+    "2000190000262",
     "2000190002240",
 ];
 
