@@ -8,7 +8,9 @@ use std::io::Write;
 use crate::Run;
 use crate::client::member;
 use crate::oracle::commits::{FORWARD, retention};
-use crate::oracle::{Violation, delivery, enabling, idle, scripts, slices, starts, steering, tenants};
+use crate::oracle::{
+    Violation, delivery, enabling, idle, queues, scripts, slices, starts, steering, tenants,
+};
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
 
@@ -36,7 +38,10 @@ const FAILING: &[Failure] = &[
     embedded(162_001_651, FORWARD),
     embedded(163_001_647, idle::SENTENCE),
     embedded(2_000_174_000_247, tenants::APART),
+    embedded(2_000_192_002_321, queues::SETTLED),
     at_nodes(2_000_188_000_129, scripts::READER),
+    at_nodes(2_000_193_000_810, scripts::READER),
+    at_nodes(2_000_193_002_209, tenants::APART),
     Failure {
         backend: Backend::Upstream(Layout::Fixed),
         seed: 15,
