@@ -49,10 +49,10 @@ class Shown:
         rows = self.get(f"decisions?group={self.group}&limit=1000")["decisions"]
         return [row for row in rows if (not kind or row["kind"] == kind) and (not done or row["outcome"] == "decided")]
 
-    def is_set_aside(self, offset: int) -> bool:
-        """Returns whether the history says that members keep leaving at a record."""
+    def is_set_aside(self, offset: int, signs: tuple[str, ...] = ("leaving",)) -> bool:
+        """Returns whether the history says that members keep leaving at a record, or show another of these signs."""
         entries = self.get(f"groups/{self.group}/history?limit=1000")["entries"]
-        return any(f"keep leaving at offset {offset} " in entry["text"] for entry in entries)
+        return any(f"keep {sign} at offset {offset} " in entry["text"] for entry in entries for sign in signs)
 
     def under_way(self):
         """Decisions whose slots are still on their way from one member to another."""

@@ -258,7 +258,9 @@ def poison(context):
     before = splits()
     crew.write(4_000, key_of=lambda number: f"k{number % 500}" if number else "bad")
     # Two other keys of 8 records each have its slot. The search takes a session timeout for each member that fails.
-    crew.until(FENCED_SECONDS, "only that record's slot is left", lambda: crew.remaining() <= 17 and crew.is_set_aside(at))
+    # kafkajs first goes back to the record and then leaves, so either can show it.
+    signs = ("failing", "leaving")
+    crew.until(FENCED_SECONDS, "only that record's slot is left", lambda: crew.remaining() <= 17 and crew.is_set_aside(at, signs))
     committed = lambda: crew.shown()["partitions"][0]["committed"]
     crew.until(10, "the group is seen to stand at that record", lambda: committed() == at)
     isolated = splits()
