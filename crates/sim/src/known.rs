@@ -9,7 +9,7 @@ use crate::Run;
 use crate::client::member;
 use crate::oracle::commits::{FORWARD, retention};
 use crate::oracle::{
-    Violation, delivery, enabling, idle, queues, scripts, slices, starts, steering, tenants,
+    Violation, delivery, enabling, idle, progress, queues, scripts, slices, starts, steering, tenants, topics,
 };
 use crate::plan::{Backend, Layout};
 use crate::world::Keep;
@@ -39,14 +39,14 @@ const FAILING: &[Failure] = &[
     embedded(163_001_647, idle::SENTENCE),
     embedded(2_000_174_000_247, tenants::APART),
     embedded(2_000_192_002_321, queues::SETTLED),
+    at_nodes(301, idle::SENTENCE),
+    at_nodes(2_000_000_000_019, topics::SENTENCE),
     at_nodes(2_000_188_000_129, scripts::READER),
     at_nodes(2_000_193_000_810, scripts::READER),
     at_nodes(2_000_193_002_209, tenants::APART),
-    Failure {
-        backend: Backend::Upstream(Layout::Fixed),
-        seed: 15,
-        invariant: scripts::READER,
-    },
+    on_fixed_shards(15, scripts::READER),
+    on_fixed_shards(85, scripts::READER),
+    on_fixed_shards(161, progress::FORWARD),
 ];
 
 const fn embedded(seed: u64, invariant: &'static str) -> Failure {
@@ -60,6 +60,14 @@ const fn embedded(seed: u64, invariant: &'static str) -> Failure {
 const fn at_nodes(seed: u64, invariant: &'static str) -> Failure {
     Failure {
         backend: Backend::Upstream(Layout::Spread),
+        seed,
+        invariant,
+    }
+}
+
+const fn on_fixed_shards(seed: u64, invariant: &'static str) -> Failure {
+    Failure {
+        backend: Backend::Upstream(Layout::Fixed),
         seed,
         invariant,
     }
