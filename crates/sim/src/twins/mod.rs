@@ -306,7 +306,7 @@ pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
 ///
 /// # Errors
 ///
-/// Those of [`run`].
+/// Those of [`run()`].
 pub fn fingerprint(options: &Options<'_>) -> Result<Fingerprint> {
     Ok(run_pairs(&mut std::io::sink(), options)?.fingerprint)
 }
