@@ -36,7 +36,8 @@ fn count(tasks: &[CountTask]) -> Counted {
 fn all_tasks_of_the_preferred_and_the_fullest_partitions_are_kept() {
     let of = |(partition, from): (i32, Offset)| {
         let mut one = task(from);
-        (one.log, one.wanted.partition) = (LogId(partition.try_into().unwrap()), partition);
+        one.log = LogId(partition.try_into().unwrap());
+        one.wanted.partition = partition;
         one
     };
     let mut tasks = Vec::from([(0, 50), (1, 95), (1, 10), (2, 20), (3, 99)].map(of));

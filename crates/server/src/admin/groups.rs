@@ -96,7 +96,7 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
         is_wanted,
         if wish.bands > 0 { BANDED_MAX } else { 0 },
     );
-    let counted = count_with(broker, &wish.group, &banded).await;
+    let counted = count_with(broker, &wish.group, &banded, wish.topic.as_deref()).await;
     lags::refresh(broker, &wish.group, lags::STATUS_WAIT).await;
     let banded = banded.into_iter().map(|one| one.key).collect();
     // A partition that gets its first cursor at this moment is then in one of the two, or in both.
@@ -181,11 +181,21 @@ pub(super) async fn count(broker: &Arc<Broker>, tasks: Vec<CountTask>) -> Option
     counted.ok()?.ok()
 }
 
-/// Counts the split partitions of a group and those of `more`, up to [`COUNTED_MAX`].
-pub(super) async fn count_with(broker: &Arc<Broker>, group: &str, more: &[Banded]) -> Counted {
+/// Counts the split partitions of a group and those of `more`, up to [`COUNTED_MAX`]. If only one `topic` is shown, only
+/// that is counted.
+pub(super) async fn count_with(
+    broker: &Arc<Broker>,
+    group: &str,
+    more: &[Banded],
+    topic: Option<&str>,
+) -> Counted {
     broker.await_recalls(group).await;
     let mut tasks = broker.count_tasks_of(group);
     tasks.extend(broker.count_tasks(more.iter().filter_map(|one| one.count.clone())));
+    if let Some(name) = topic {
+        let logs = broker.with(|core| core.node().topic_by_name(name).map(|topic| topic.logs.clone()));
+        tasks.retain(|task| logs.iter().flatten().any(|log| *log == task.log()));
+    }
     keep_fullest(&mut tasks, COUNTED_MAX, |key| {
         more.iter().any(|one| one.key == key)
     });

@@ -82,7 +82,8 @@ impl BatchCap {
         }
         let measured = std::mem::take(&mut self.measuring);
         self.compare(measured);
-        let (work, ms) = (measured.records.saturating_mul(batch_ms), measured.ms.max(1));
+        let work = measured.records.saturating_mul(batch_ms);
+        let ms = measured.ms.max(1);
         // It is rounded away from the measured size, or a small cap would stay as it is and never show a timer.
         let fitting = if ms < batch_ms {
             work.div_ceil(ms)

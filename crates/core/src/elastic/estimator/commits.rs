@@ -102,8 +102,8 @@ impl CommitHistory {
     /// Notes a commit in one partition. Those of one request count as one commit.
     pub(super) fn committed(&mut self, now_ms: u64, records: u64) {
         if self.latest_ms() != Some(now_ms) {
-            let counts = !std::mem::take(&mut self.was_at_barrier);
-            let wait_ms = self.silent_ms(now_ms).filter(|_| counts);
+            let shows_pace = !std::mem::take(&mut self.was_at_barrier);
+            let wait_ms = self.silent_ms(now_ms).filter(|_| shows_pace);
             // The first wait depends on the phase of the client's timer.
             if let Some(wait_ms) = wait_ms.filter(|_| self.latest.is_some()) {
                 let before = self
@@ -113,7 +113,7 @@ impl CommitHistory {
                 self.interval_ms = Some(wait_ms.saturating_mul(LATEST_PERCENT).saturating_add(before) / 100);
             }
             self.waits_ms = [self.waits_ms[1], wait_ms];
-            self.peaks_ms = [self.peaks_ms[1], self.peak_ms.take().filter(|_| counts)];
+            self.peaks_ms = [self.peaks_ms[1], self.peak_ms.take().filter(|_| shows_pace)];
             self.seen = self.seen.saturating_add(1);
             self.uncommitted_since_ms = Some(now_ms);
         }

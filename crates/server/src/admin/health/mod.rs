@@ -116,7 +116,7 @@ pub(super) async fn take(
     // Split partitions are counted anyway.
     let mut unsplit = 0..HOT_PARTITIONS_MAX;
     fullest.retain(|one| one.count.is_none() || unsplit.next().is_some());
-    let counted = groups::count_with(&broker, &group, &fullest).await;
+    let counted = groups::count_with(&broker, &group, &fullest, None).await;
     lags::refresh(&broker, &group, lags::STATUS_WAIT).await;
     let may_read = |topic: &str| sees_records && visible.records(topic);
     let mut set_apart = None;
